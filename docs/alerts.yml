@@ -43,7 +43,7 @@ groups:
         annotations: {summary: "{{ $labels.instance }} has written no backup for a day."}
       - alert: FairleadArchiveBehind
         expr: >-
-          time() - max by (job) (fairlead_archive_restorable_timestamp_seconds)
+          abs(time() - max by (job) (fairlead_archive_restorable_timestamp_seconds))
           > 120 + 2 * max by (job) (fairlead_archive_interval_seconds > 0)
         for: 3m
         labels: {severity: critical}
@@ -52,6 +52,16 @@ groups:
         expr: fairlead_archive_gaps_total > 0 unless fairlead_archive_gaps_total == fairlead_archive_gaps_total offset 15m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} found a gap in the archive; `snapshot ls` shows what can be restored."}
+      - alert: FairleadArchiveUnusable
+        expr: fairlead_archive_problems > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} cannot use the archive's destination, or the newest point cannot be restored; `doctor` has the reason."}
+      - alert: FairleadArchiveNeedsAttention
+        expr: fairlead_archive_warnings > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} reports lost files, failed or held deletions, a wrong clock or differing flags of the archive; `doctor` says which."}
       - alert: FairleadArchiveFailing
         expr: increase(fairlead_archive_failures_total[10m]) > 0
         for: 15m

@@ -304,7 +304,9 @@ def archive():
     commands = [(5, b"\x08\x09\x10\1"), (1, put), (3, b"\x12\x0a\x12\x08" + put), (4, b"\x08\2"), (16, struct.pack(">QQQ", 200, 1, 1))]
     entry = struct.pack(">BQQQI", 1, 1, 1, 1, 4) + b"".join(struct.pack(">BI", kind, len(body)) + body for kind, body in commands)
     segment = b"fairlead-changes" + struct.pack(">IBQQI", 1, 0, 1, 2, 0) + 2 * (struct.pack(">QI", 1, len(entry)) + entry)
-    return [bytes([2, point]) + segment for point in (0, 2, 130, 255)] + [b"%016x-%016x-7-99-rev3.seg" % (9, 2), b"file:///a/b%20c", b"s3://a:b@bucket//c?d"]
+    return [bytes([2, point]) + segment for point in (0, 2, 130, 255)] + [b"%016x-%016x-7-99-rev3.seg" % (9, 2), b"file:///a/b%20c", b"s3://a:b@bucket//c?d",
+        b"Mon May  4 03:20:59 PM UTC 2026", b"2026-05-04 15:20:59 +0200 CEST", b"@1777900859.5", b"10 minutes ago", b"timeline-5f0c@88113.2",
+        b"# key\nage1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj\n", b"\x28\xb5\x2f\xfd\x00\x58\x09\0\0a", b"age-encryption.org/v1\n-> X25519 a\nb\n--- c\n"]
 
 
 def snapshot_file():

@@ -167,6 +167,7 @@ say() {
     bounds) bounds ;;
     controller) scripts/operator-proof.sh "$FAIRLEAD_BIN" "$out/controller" ;;
     extremes) cargo test "${dev[@]}" --lib -- extremes_test --nocapture 2>/dev/null | grep -E '^extremes' ;;
+    archive-histories) cargo test "${dev[@]}" --lib -- archive::history_test --nocapture 2>/dev/null | grep -E '^archive histories' ;;
     mutation) tests mutation-tests no_mutant_of ;;
     # A skipped test prints no count of seeds.
     layers) serially conformance _layers_ | awk '{ print } /^layers: 500 seeds/ { ran = 1 } END { exit !ran }' ;;

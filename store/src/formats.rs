@@ -14,4 +14,4 @@ pub const STATE: u32 = (schema::FORMAT_3[schema::FORMAT_3.len() - 1] - b'0') as 
 /// The snapshot files that members send each other.
 pub const SNAPSHOT: u32 = snapshot_file::VERSION;
 /// The segments of a continuous archive.
-pub const ARCHIVE: u32 = 1;
+pub const ARCHIVE: u32 = 2;

@@ -88,6 +88,14 @@ pub enum NamedBug {
     RenewalKeepsCheckpoint,
     /// priority-ignores-links: leadership moves to a preferred member that reaches only the leader.
     PriorityIgnoresLinks,
+    /// bump-overtakes-clock: a lone member's restore takes the higher of the clock and a round revision.
+    BumpOvertakesClock,
+    /// archive-trusts-itself: a leader never notices that files which it has uploaded are gone.
+    ArchiveTrustsItself,
+    /// time-orders-files: a restore to a time begins with the last backup whose clock was not later.
+    TimeOrdersFiles,
+    /// copy-continues-timeline: a leader continues a timeline without asking whether its writer is alive.
+    CopyContinuesTimeline,
 }
 
 impl NamedBug {
@@ -117,6 +125,10 @@ impl NamedBug {
         ("restart-checkpoints-leases", NamedBug::RestartCheckpointsLeases),
         ("renewal-keeps-checkpoint", NamedBug::RenewalKeepsCheckpoint),
         ("priority-ignores-links", NamedBug::PriorityIgnoresLinks),
+        ("bump-overtakes-clock", NamedBug::BumpOvertakesClock),
+        ("archive-trusts-itself", NamedBug::ArchiveTrustsItself),
+        ("time-orders-files", NamedBug::TimeOrdersFiles),
+        ("copy-continues-timeline", NamedBug::CopyContinuesTimeline),
     ];
 }
 

@@ -63,6 +63,9 @@ pub struct Options {
     pub skip_hash_check: bool,
     /// Receives the progress of reading a file in etcd's form.
     pub progress: Option<Progress>,
+    /// Stands for the file's hash when members compare what they were restored from. The files of one point of an archive
+    /// differ in what a restore drops.
+    pub content_id: Option<u32>,
 }
 
 /// The highest revision that a bump may reach; the rest of the range is left for writes.
@@ -146,7 +149,7 @@ fn verify(snapshot: &Path, options: Options) -> Result<Form, snapshot_file::Erro
 
 /// Loads the file and bumps the revision.
 fn load(snapshot: &Path, form: Form, engine: &dyn Engine, options: Options) -> Result<Summary, Error> {
-    let Options { bump_revision: bump, skip_hash_check, progress } = options;
+    let Options { bump_revision: bump, skip_hash_check, progress, .. } = options;
     let Form::Etcd(summary) = form else {
         let summary =
             snapshot_file::load_scope(snapshot, engine, Scope { digest: !skip_hash_check, history: bump == 0 })?;
@@ -170,7 +173,10 @@ fn load(snapshot: &Path, form: Form, engine: &dyn Engine, options: Options) -> R
 
 /// What a new file system has, and what is left of a data directory without its `member`.
 fn holds_no_data(entry: &fs::DirEntry) -> bool {
-    entry.file_name() == "lost+found" || (entry.file_name() == data_dir::ETCD_GUARD && entry.path().is_file())
+    let is_scratch = entry.file_name().to_string_lossy().starts_with(crate::archive::SCRATCH_PREFIX);
+    is_scratch
+        || entry.file_name() == "lost+found"
+        || (entry.file_name() == data_dir::ETCD_GUARD && entry.path().is_file())
 }
 
 fn require_empty(directory: &Path) -> Result<(), Error> {
@@ -219,7 +225,7 @@ fn fill(snapshot: &Path, form: Form, config: &Config, engine: OpenEngine, option
     let (from, to) = meta::incarnation_range();
     batch.delete_range(Family::Meta, from, to);
     batch.delete_range(Family::Meta, REMOVED_IDS.0, REMOVED_IDS.1);
-    UNFINISHED_CHANGES.into_iter().for_each(|key| batch.delete(Family::Meta, key));
+    UNFINISHED_CHANGES.into_iter().chain([meta::ARCHIVE]).for_each(|key| batch.delete(Family::Meta, key));
     if meta::cluster_version(&*engine.snapshot())? > Some(version::OPERATIONS) {
         // As after a backup in etcd's form. Raising the version again starts a new epoch, which no earlier request ID has.
         batch.put(Family::Meta, meta::CLUSTER_VERSION, version::OPERATIONS.to_be_bytes().to_vec());
@@ -233,7 +239,8 @@ fn fill(snapshot: &Path, form: Form, config: &Config, engine: OpenEngine, option
     // Term 0 is below every term that the new cluster will elect.
     batch.put(Family::Meta, Bytes::from_static(meta::APPLIED), meta::encode_applied(0, index));
     batch.put(Family::Meta, Bytes::from_static(meta::MEMBERSHIP), raft::restored_membership(index, members));
-    let content = format!("{} {} {}", summary.hash, summary.header.revision, options.bump_revision);
+    let hash = options.content_id.unwrap_or(summary.hash);
+    let content = format!("{hash} {} {}", summary.header.revision, options.bump_revision);
     batch.put(Family::Meta, meta::LINEAGE, raft::Lineage::restored(index, content.as_bytes()).encode());
     engine.write(batch)?;
     engine.flush()?;

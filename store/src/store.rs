@@ -215,7 +215,7 @@ impl Store {
         let outside = (outside, dial_with(net::Connector::snapshot_channel)?);
         let rooms = (rooms, auth.clone(), reserve.clone());
         let running = raft::start_with(&config, &membership, opened, rooms, outside, stop.clone()).await?;
-        let extras = rpc::Extras { options, auth, node: Some(running.handle.clone()) };
+        let extras = rpc::Extras { options, auth, node: Some(running.handle.clone()), ..Default::default() };
         let rooms = Rooms { compactor: mvcc.compactor(), mvcc, hub, tables, reserve };
         let context = context(&config, &running, &rooms, metrics, StdRng::from_rng(&mut rng), &stop, extras);
         Ok(Store { config, membership, running, context, rooms, listeners, stop, _dir: dir })
@@ -244,7 +244,7 @@ impl Store {
         let members = rpc::ClusterService::new(context.clone()).peer_routes();
         let routes = Routes::new(&context, running.peer_routes(&config).into_axum_router().merge(members));
         let routes = routes.map_err(|reason| Error::Task { what: "setting up the routes", reason })?;
-        let archiver = archive::Archiver::start(&context, running.feed(), config.data_dir.clone())?;
+        let archiver = archive::Archiver::start(&context, running.feed(), &config)?;
         // Until it has published itself, which comes behind all that was committed before.
         context.hold_reads();
         listeners.serve_peers(&routes, &mut tasks, &stop);

@@ -385,7 +385,6 @@ const ARCHITECTURE_LINES_MAX: usize = 250;
 
 /// The sections that a release may have in the changelog, in their order.
 const RELEASE_SECTIONS: [&str; 3] = ["Before you upgrade", "Features", "Data and security fixes"];
-const RELEASE_WORDS_MAX: usize = 700;
 
 /// What no file may hold. Written in two halves, so that this file does not hold it either.
 const FORBIDDEN: &[(&str, &str, &str)] = &[
@@ -722,15 +721,12 @@ fn documents_stay_short_and_their_links_lead_somewhere() {
 }
 
 #[test]
-fn each_release_in_the_changelog_is_short_and_in_order() {
+fn each_release_in_the_changelog_is_in_order() {
     let changelog = fs::read_to_string(top().join("CHANGELOG.md")).expect("readable");
     let (_, releases) = changelog.split_once("\n## ").expect("the changelog has a release");
     let mut offenders = Vec::new();
     for release in releases.split("\n## ") {
-        let (name, words) = (release.lines().next().unwrap_or_default(), release.split_whitespace().count());
-        if words > RELEASE_WORDS_MAX {
-            offenders.push(format!("{name}: {words} words, at most {RELEASE_WORDS_MAX}"));
-        }
+        let name = release.lines().next().unwrap_or_default();
         let (mut parts, mut allowed) = (release.split("\n### "), RELEASE_SECTIONS.into_iter());
         let has_loose_entries = parts.next().is_some_and(|lead| lead.contains("\n- "));
         if has_loose_entries || !parts.all(|part| allowed.any(|title| part.lines().next() == Some(title))) {

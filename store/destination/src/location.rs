@@ -58,6 +58,9 @@ impl Location {
                  with this name, put ./ before it",
             ));
         }
+        if first == "~" && !path.is_dir() {
+            return Err(invalid("no shell has expanded the ~; give the directory's whole path"));
+        }
         Ok(self)
     }
 

@@ -145,6 +145,7 @@ fn a_location_on_another_machine_is_rejected_unless_the_directory_exists() {
         let root = TempDir::new().unwrap();
         return in_child("check", |it| it.current_dir(&root));
     }
+    assert_says(Destination::open("~/archive").unwrap_err(), "no shell has expanded");
     for text in ["nas:/export/archive", "host:9000/backups", "remote:backups", "id:hidden@[::1]:/a", r"\\nas\share"] {
         let error = Destination::open(text).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidInput);

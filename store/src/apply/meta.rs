@@ -25,6 +25,9 @@ pub(crate) const MEMBER_CHANGE: &[u8] = b"member-change";
 /// Key of the target of the downgrade that is enabled, as text.
 pub(crate) const DOWNGRADE: &[u8] = b"downgrade";
 
+/// Key of the archive's record: its generation u64, big-endian, and JSON.
+pub(crate) const ARCHIVE: &[u8] = b"archive";
+
 /// Front of the keys of removed members; the member id follows, big-endian. The value is empty.
 const REMOVED: &[u8] = b"removed/";
 

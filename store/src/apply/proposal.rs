@@ -77,7 +77,8 @@ impl Proposal {
         match self {
             Proposal::Command(Command::Txn(txn)) if txn::is_deep(txn) => version::OPERATIONS,
             Proposal::Command(_) => version::FIRST,
-            Proposal::Stamped(..) | Proposal::Auth(_) | Proposal::Cluster(_) => version::OPERATIONS,
+            Proposal::Stamped(..) | Proposal::Auth(_) => version::OPERATIONS,
+            Proposal::Cluster(change) => change.version_needed(),
             Proposal::Once(..) => version::REQUEST_IDS,
         }
     }

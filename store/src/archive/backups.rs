@@ -1,18 +1,19 @@
-//! The archive's backups, and its retention. One runs at a time, beside the segments, and goes on if the leader changes.
+//! The archive's backups. One runs at a time, beside the segments, and goes on if the leader changes.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, Seek as _};
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use tempfile::NamedTempFile;
 use tokio::time::Instant;
 
-use super::Time;
 use super::catalog::{Kind, Part, Timeline};
+use super::record::{Record, digest};
 use super::task::{Member, Target, detached};
+use super::{Time, envelope};
 use crate::backup;
-use crate::data_dir::INCOMING_PREFIX;
 use crate::recovery::failed;
 
 /// The pause after a backup is a second, doubled for each failure in a row, up to this.
@@ -24,25 +25,23 @@ pub(super) struct Backups {
     running: Option<(String, BoxFuture<'static, io::Result<Part>>)>,
     not_before: Option<Instant>,
     failures: u32,
-    made_room: Option<Instant>,
+    /// The digest of the last one's recipients.
+    pub(super) recipients: u32,
     /// Where the last gap that was reported begins.
     gap: Option<u64>,
-    /// Where the last loss that was reported ends.
-    loss: Option<u64>,
 }
 
 impl Backups {
-    /// Adds a finished backup to `timeline`.
-    pub(super) fn collect(&mut self, member: &Member, timeline: &mut Timeline) {
-        let Some((name, running)) = &mut self.running else { return };
-        let Some(result) = running.now_or_never() else { return };
+    /// Returns a finished backup of `timeline`.
+    pub(super) fn collect(&mut self, member: &Member, timeline: &str) -> Option<Part> {
+        let (name, running) = self.running.as_mut()?;
+        let (result, is_own) = (running.now_or_never()?, name == timeline);
         self.failures = if result.is_ok() { 0 } else { self.failures + 1 };
-        if let Some(backup) = result.ok().filter(|_| *name == timeline.name) {
-            timeline.insert(backup);
-        }
+        member.health.update(|it| it.backup_error = result.as_ref().err().map(ToString::to_string));
         let pause = Duration::from_secs(2_u64.saturating_pow(self.failures));
-        let pause = pause.min(PAUSE_MAX).min(member.ctx.extras().options.backup.interval);
+        let pause = pause.min(PAUSE_MAX).min(member.backup_interval);
         (self.running, self.not_before) = (None, Some(Instant::now() + pause));
+        result.ok().filter(|_| is_own)
     }
 
     /// Reports once that the newest backup does not lead to `end`.
@@ -54,46 +53,38 @@ impl Backups {
         }
     }
 
-    /// Reports once that the segment that ended at `end` is gone.
-    pub(super) fn report_loss(&mut self, member: &Member, end: u64) {
-        if self.loss.replace(end) != Some(end) {
-            member.metrics.gaps.inc();
-            tracing::error!(target: "archive", destination = %member.target.destination, "the destination lacks changes that were archived: it was emptied, damaged, changed or unmounted, or the members do not share it");
-        }
-    }
-
-    /// Whether the newest backup is too old, or does not lead to the `end` of the segments.
-    pub(super) fn is_due(&self, member: &Member, timeline: &Timeline, end: Option<u64>) -> bool {
+    /// Whether the newest backup is too old, or does not lead to the `end` of the segments. Without segments, `end` is `None`.
+    pub(super) fn is_due(&self, member: &Member, timeline: &Timeline, record: &Record, end: Option<u64>) -> bool {
         if self.running.is_some() || self.not_before.is_some_and(|at| Instant::now() < at) {
             return false;
         }
-        let (Some(first), Some(newest)) = (timeline.backups.first(), timeline.backups.last()) else { return true };
-        let age = Time::now().distance(newest.time);
+        let Some(newest) = timeline.backups.last() else { return true };
+        let between = |from: i64, to: i64| Duration::from_millis(to.saturating_sub(from).max(0).unsigned_abs());
+        let age = between(record.backed_up, record.running);
         let is_behind = match end {
             Some(end) => timeline.chain(newest).end < end,
             // As with scheduled backups, young data does not wait for the interval.
             None => {
-                let gap = backup::early_gap(newest.revision, newest.bytes, newest.time.since(first.time).as_secs());
-                age >= gap && member.ctx.mvcc.revision() != newest.revision
+                let data_age = between(record.backups.first().map_or(0, |it| it.running), record.backed_up).as_secs();
+                let is_early = age >= backup::early_gap(newest.revision, newest.bytes, data_age);
+                newest.end < record.newest_end() || (is_early && member.host.status().revision != newest.revision)
             }
         };
-        is_behind || age >= member.ctx.extras().options.backup.interval
+        // A new key should restore without the old one.
+        is_behind || record.backup_recipients != digest(&record.recipients) || age >= member.backup_interval
     }
 
-    /// Deletes what has expired after a failed upload: a full destination would never get the backup that does so.
-    pub(super) fn make_room(&mut self, member: &Member, timeline: &str) {
-        if self.made_room.is_none_or(|at| at.elapsed() >= PAUSE_MAX) {
-            self.made_room = Some(Instant::now());
-            // The upload's error is reported.
-            drop(detached(pruning(member, timeline)));
-        }
-    }
-
-    pub(super) fn begin(&mut self, member: &Member, timeline: &str) {
-        let (ctx, target, name) = (member.ctx.clone(), member.target.clone(), timeline.to_owned());
-        let (prune, failures) = (pruning(member, timeline), member.metrics.failures.clone());
+    /// Without `recipients`, the backup is not packed.
+    pub(super) fn begin(&mut self, member: &Member, timeline: &str, recipients: Option<Vec<String>>) {
+        let (host, target, name) = (member.host.clone(), member.target.clone(), timeline.to_owned());
+        self.recipients = digest(recipients.as_deref().unwrap_or_default());
+        let failures = member.metrics.failures.clone();
         let running = detached(move || {
-            let uploaded = write(ctx, &target).and_then(|(part, file)| {
+            let exported = host.export();
+            // A hung upload must keep neither the log nor the state open.
+            drop(host);
+            let uploaded = exported.and_then(|(file, time)| {
+                let (part, file) = prepare(file, time, recipients.as_deref(), &target)?;
                 target.require_room(part.bytes)?;
                 target.destination.upload(&part.path(&name), &file).map(|()| part)
             });
@@ -106,47 +97,53 @@ impl Backups {
                     tracing::error!(target: "archive", destination = %target.destination, %error, "cannot archive a backup");
                 }
             }
-            if let Err(error) = prune() {
-                failures.inc();
-                tracing::warn!(target: "archive", %error, "cannot delete expired files");
-            }
             uploaded
         });
         self.running = Some((timeline.to_owned(), running.boxed()));
     }
 }
 
-/// Writes and verifies a backup, as a file without a name.
-fn write(ctx: crate::rpc::Context, target: &Target) -> io::Result<(Part, File)> {
-    if ctx.alarms.corrupt() {
-        return Err(io::Error::other("the CORRUPT alarm is active, and this backup would replace a good one"));
+/// Verifies and packs a backup, and returns it as a file without a name.
+fn prepare(
+    backup: NamedTempFile,
+    time: Time,
+    recipients: Option<&[String]>,
+    target: &Target,
+) -> io::Result<(Part, File)> {
+    let (mut file, path) = backup.into_parts();
+    let header = backup::verify(&path).map_err(failed)?.header;
+    if let Some(recipients) = recipients {
+        let packed = tempfile::tempfile_in(path.parent().unwrap_or(&path))?;
+        file.rewind()?;
+        let mut output = Sparing { file: packed, target, unchecked: 0 };
+        envelope::pack(recipients, &mut file, &mut output)?;
+        file = output.file;
     }
-    if !target.reserve.can_spare(ctx.mvcc.sizes().in_use.unsigned_abs()) {
-        return Err(io::Error::other("the data's disk has no room for a copy of the database"));
-    }
-    let scratch = target.data_dir.join("member/snap");
-    std::fs::create_dir_all(&scratch)?;
-    let (file, path) = tempfile::Builder::new().prefix(INCOMING_PREFIX).tempfile_in(scratch)?.into_parts();
-    let export = ctx.snapshots.clone().begin_backup(Some(file));
-    let time = Time::now();
-    let file = export()?;
-    let summary = backup::verify(&path).map_err(failed)?;
-    let (end, revision) = (summary.header.applied.map_or(0, |it| it.index + 1), summary.header.revision);
-    Ok((Part { first: 0, end, time, revision, kind: Kind::Backup, bytes: summary.file_bytes }, file))
+    let (end, bytes) = (header.applied.map_or(0, |it| it.index + 1), file.metadata()?.len());
+    Ok((Part { first: 0, end, time, revision: header.revision, kind: Kind::Backup, bytes }, file))
 }
 
-fn pruning(member: &Member, timeline: &str) -> impl FnOnce() -> io::Result<()> + use<> {
-    let (options, target, timeline) = (&member.ctx.extras().options, member.target.clone(), timeline.to_owned());
-    let count = options.archive.retention;
-    let window = options.backup.interval.saturating_mul(count.try_into().unwrap_or(u32::MAX));
-    move || prune(&target, timeline, count, window)
+/// A file on the data's disk that does not take its last space, and is synced in steps, so that it holds up no sync of the log.
+struct Sparing<'a> {
+    file: File,
+    target: &'a Target,
+    unchecked: u64,
 }
 
-fn prune(target: &Target, timeline: String, count: usize, window: Duration) -> io::Result<()> {
-    let timeline = Timeline::list(&target.destination, timeline)?;
-    // One request may delete in any order, and the backups must go before their segments.
-    for parts in timeline.expired(count, window, Time::now()).chunk_by(|a, b| a.kind == b.kind) {
-        target.destination.delete(&parts.iter().map(|part| part.path(&timeline.name)).collect::<Vec<_>>())?;
+impl io::Write for Sparing<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        const STEP_BYTES: u64 = 8 << 20;
+        if self.unchecked >= STEP_BYTES {
+            self.file.sync_data()?;
+            if !(self.target.can_spare)(STEP_BYTES) {
+                return Err(io::Error::other("the data's disk has no room for a compressed copy of the database"));
+            }
+            self.unchecked = 0;
+        }
+        self.file.write(bytes).inspect(|count| self.unchecked += *count as u64)
     }
-    Ok(())
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }

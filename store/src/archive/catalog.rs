@@ -1,11 +1,12 @@
-//! What the names of a timeline's files say: which points can be restored, and which files have expired.
+//! What the names of a timeline's files say: which points can be restored.
 
 use std::io;
-use std::time::Duration;
 
 use fairlead_destination::Destination;
 
-use super::{Point, Range, Time};
+use super::clock::JUMP_MIN;
+use super::record::{Published, Record};
+use super::{Point, Range, Time, audit};
 
 pub(super) const TIMELINE_PREFIX: &str = "timeline-";
 
@@ -72,12 +73,7 @@ impl Part {
 }
 
 /// The files of one kind whose names follow `after`: those that have their size, and the others.
-pub(super) fn list(
-    destination: &Destination,
-    timeline: &str,
-    kind: Kind,
-    after: &str,
-) -> io::Result<(Vec<Part>, Vec<Part>)> {
+fn list(destination: &Destination, timeline: &str, kind: Kind, after: &str) -> io::Result<(Vec<Part>, Vec<Part>)> {
     let (mut whole, mut cut) = (Vec::new(), Vec::new());
     for object in destination.list(&kind.directory(timeline), after)? {
         let Some(part) = Part::parse(kind, &object.name) else { continue };
@@ -95,6 +91,9 @@ pub(super) struct Timeline {
     pub(super) segments: Vec<Part>,
     /// The files that do not have the size in their name.
     pub(super) cut: Vec<Part>,
+    /// For a reader: the published record, or a sentence about why there is none.
+    pub(super) record: Option<Record>,
+    pub(super) record_problem: Option<String>,
 }
 
 /// A backup, and the segments that continue it without a gap.
@@ -111,11 +110,69 @@ impl Timeline {
     pub(super) fn list(destination: &Destination, name: String) -> io::Result<Timeline> {
         let (backups, cut_backups) = list(destination, &name, Kind::Backup, "")?;
         let (segments, cut_segments) = list(destination, &name, Kind::Segment, "")?;
-        Ok(Timeline { name, backups, segments, cut: [cut_backups, cut_segments].concat() })
+        Ok(Timeline { name, backups, segments, cut: [cut_backups, cut_segments].concat(), ..Timeline::default() })
     }
 
-    pub(super) fn is_fork(&self) -> bool {
-        self.name.strip_prefix(TIMELINE_PREFIX).is_some_and(|id| id.contains('-'))
+    /// Without the segments before the newest backup, unless there are no others.
+    pub(super) fn list_recent(destination: &Destination, name: String) -> io::Result<Timeline> {
+        let backups = list(destination, &name, Kind::Backup, "")?.0;
+        let after = backups.last().map(|backup| format!("{:016x}", backup.end)).unwrap_or_default();
+        let mut segments = list(destination, &name, Kind::Segment, &after)?.0;
+        if segments.is_empty() && !after.is_empty() {
+            segments = list(destination, &name, Kind::Segment, "")?.0;
+        }
+        Ok(Timeline { name, backups, segments, ..Timeline::default() })
+    }
+
+    /// The files with their record. The record is read first, so the listing has all that it expects, unless files expire meanwhile.
+    pub(super) fn read(destination: &Destination, name: String) -> io::Result<Timeline> {
+        const ATTEMPTS: usize = 3;
+        let mut last = Timeline::default();
+        for attempt in 0..ATTEMPTS {
+            let (record, record_problem) = match Published::fetch(destination, &name) {
+                Ok(Some(published)) => (Some(published.record), None),
+                Ok(None) => (None, Some(format!("{name} has no record"))),
+                Err(error) => (None, Some(error.to_string())),
+            };
+            let record_problem = record_problem.map(|it| format!("{it}, so a loss of its newest files would not show"));
+            let new = Timeline { record, record_problem, ..Timeline::list(destination, name.clone())? };
+            let start = |it: &Timeline| (it.record.as_ref().map(|it| it.kept_from), it.backups.first().copied());
+            let is_whole =
+                new.record.as_ref().map_or(new.ranges().len() <= 1, |it| audit::losses(&new, it, 0).is_empty());
+            if is_whole || (attempt > 0 && start(&new) == start(&last)) {
+                return Ok(new);
+            }
+            last = new;
+        }
+        Ok(last)
+    }
+
+    /// The newest segment.
+    pub(super) fn head(&self) -> Option<&Part> {
+        self.segments.iter().max_by_key(|it| (it.end, it.is_empty(), it.time))
+    }
+
+    /// The index that the newest point must reach.
+    pub(super) fn newest_end(&self) -> u64 {
+        let ends = self.parts().chain(&self.cut).filter(|part| !part.is_marker()).map(|part| part.end);
+        ends.chain(self.record.as_ref().map(Record::newest_end)).max().unwrap_or(0)
+    }
+
+    /// A revision that the store had reached before the entry at `index`.
+    pub(super) fn revision_before(&self, index: u64) -> Option<i64> {
+        self.parts().filter(|it| it.end <= index).map(|it| it.revision).max()
+    }
+
+    /// Segments with all entries from `from` to before `to`.
+    pub(super) fn segments_between(&self, from: u64, to: u64) -> Option<Vec<Part>> {
+        let (mut next, mut parts) = (from, Vec::new());
+        for segment in &self.segments {
+            if segment.first <= next && next < segment.end.min(to) {
+                parts.push(*segment);
+                next = segment.end;
+            }
+        }
+        (next >= to).then_some(parts)
     }
 
     /// A sentence about each file that is cut.
@@ -161,7 +218,10 @@ impl Timeline {
         let Part { end, revision, time, .. } = *backup;
         let mut chain = Chain { backup: *backup, segments: Vec::new(), end, revision, time };
         for segment in &self.segments {
-            if segment.first <= chain.end && (segment.end, segment.time) > (chain.end, chain.time) {
+            // A wrong clock must not hide the empty segments that follow its own.
+            let is_later =
+                segment.time > chain.time || (segment.is_empty() && chain.time.since(segment.time) > JUMP_MIN);
+            if segment.first <= chain.end && (segment.end > chain.end || (segment.end == chain.end && is_later)) {
                 chain.segments.extend((segment.end > chain.end).then_some(*segment));
                 (chain.end, chain.time) = (segment.end, segment.time);
                 chain.revision = chain.revision.max(segment.revision);
@@ -178,12 +238,12 @@ impl Timeline {
             let last = (chain.revision, chain.time);
             match ranges.last_mut().filter(|_| backup.end <= end) {
                 Some(range) => {
-                    range.last = last;
+                    (range.last, range.entries.1) = (last, chain.end);
                     range.backups.push(path);
                 }
                 None => {
-                    let first = (backup.revision, backup.time);
-                    ranges.push(Range { timeline: self.name.clone(), first, last, backups: vec![path] });
+                    let (first, entries) = ((backup.revision, backup.time), (backup.end, chain.end));
+                    ranges.push(Range { timeline: self.name.clone(), first, last, backups: vec![path], entries });
                 }
             }
             end = chain.end;
@@ -199,36 +259,27 @@ impl Timeline {
             Point::Newest => true,
             // A backup of this very revision may also have later changes of leases and auth.
             Point::Revision(revision) => backup.revision < revision,
-            Point::Time(time) => backup.time <= time,
+            Point::Position(at) => backup.end <= at.entry,
+            Point::Time(_) => false,
         });
         Some(self.chain(before.or(backups().next())?))
-    }
-
-    /// What neither the newest `count` backups nor any point of the last `window` needs, in the order of deletion.
-    pub(super) fn expired(&self, count: usize, window: Duration, now: Time) -> Vec<Part> {
-        let by_time = self.backups.iter().skip(1).take_while(|next| now.since(next.time) >= window).count();
-        let (expired, kept) = self.backups.split_at(by_time.min(self.backups.len().saturating_sub(count.max(1))));
-        // The newest segment stays, because it proves whose timeline this is.
-        let needed_from = kept.first().map(|it| it.end).min(self.segments.iter().map(|it| it.end).max());
-        let unneeded = self.segments.iter().chain(&self.cut).filter(|it| Some(it.end) < needed_from);
-        expired.iter().chain(unneeded).copied().collect()
     }
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use rand::rngs::StdRng;
     use rand::{Rng as _, SeedableRng as _};
 
     use super::*;
 
     /// Entry N - 1 makes revision N, at time N.
-    fn part(kind: Kind, first: u64, end: u64) -> Part {
+    pub(in crate::archive) fn part(kind: Kind, first: u64, end: u64) -> Part {
         Part { first, end, time: Time(end), revision: end.cast_signed(), kind, bytes: 0 }
     }
 
     /// With gaps, overlaps and empty segments.
-    fn random(rng: &mut StdRng) -> Timeline {
+    pub(in crate::archive) fn random(rng: &mut StdRng) -> Timeline {
         let mut timeline = Timeline::default();
         for _ in 0..rng.random_range(0..30) {
             let first = rng.random_range(1..50);
@@ -250,34 +301,13 @@ mod tests {
             let timeline = random(&mut StdRng::seed_from_u64(seed));
             for end in 0..62 {
                 let exists = timeline.backups.iter().any(|backup| reaches(backup, &timeline.segments, end));
-                for point in [Point::Revision(end.cast_signed()), Point::Time(Time(end))] {
+                for point in [Point::Revision(end.cast_signed()), Point::Position(super::super::Position::before(end))]
+                {
                     let found = timeline.chain_to(point).map(|chain| reaches(&chain.backup, &chain.segments, end));
                     assert_eq!(found, exists.then_some(true), "seed {seed}: {point}");
                 }
             }
         }
-    }
-
-    #[test]
-    fn retention_breaks_no_chain_that_it_keeps_wherever_it_is_interrupted() {
-        let mut deleted = 0;
-        for seed in 0..200 {
-            let rng = &mut StdRng::seed_from_u64(seed);
-            let (before, count, window) = (random(rng), rng.random_range(1..4), rng.random_range(0..60));
-            let mut after = before.clone();
-            for part in before.expired(count, Duration::from_micros(window), Time(60)) {
-                after.remove(&part);
-                deleted += 1;
-                assert!(after.backups.iter().all(|it| after.chain(it).end == before.chain(it).end), "seed {seed}");
-            }
-            assert!(after.backups.len() >= count.min(before.backups.len()), "seed {seed}");
-            assert!(after.backups.len() <= count || after.backups[1].end > 60 - window, "seed {seed}");
-            assert_eq!(after.segments.is_empty(), before.segments.is_empty(), "seed {seed}");
-            for point in (60 - window..=60).map(|time| Point::Time(Time(time))) {
-                assert_eq!(after.chain_to(point).is_some(), before.chain_to(point).is_some(), "seed {seed}: {point}");
-            }
-        }
-        assert!(deleted > 200);
     }
 
     #[test]

@@ -24,6 +24,9 @@ pub(super) struct Scratch {
 impl Scratch {
     pub(super) fn new(parent: &Path) -> io::Result<Scratch> {
         let directory = tempfile::tempdir_in(parent)?;
+        if crate::simulated::here() {
+            return Ok(Scratch { engine: Arc::new(crate::engine::mem::MemEngine::new()), directory });
+        }
         Ok(Scratch {
             engine: raft::open_state(&directory.path().join("state"), restore::engine()).map_err(failed)?,
             directory,
@@ -89,6 +92,9 @@ impl LoneBackup {
                     "the backup has revisions {first} to {last}, not {revision}; the nearest point is revision {nearest}"
                 )));
             }
+            Point::Position(_) => {
+                return Err(io::Error::other("--to-point needs an archive, and this is one snapshot"));
+            }
             Point::Time(_) => {
                 return Err(io::Error::other(format!(
                     "a backup has no times; name an archive, or use --to-revision with {first} to {last}"
@@ -110,7 +116,7 @@ impl LoneBackup {
                 )
             }));
         }
-        Ok(Extracted { revision, time: None, timeline: None, newest_revision: last, warnings })
+        Ok(Extracted { revision, time: None, timeline: None, position: None, newest_revision: last, warnings })
     }
 
     /// Visits the changes since the last compaction, in order.

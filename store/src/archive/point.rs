@@ -6,8 +6,8 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 
-/// A restore's revision is a multiple of this, and at least this far above the newest one that its source knows.
-const BUMP_STEP: u64 = 1_000_000_000;
+use super::catalog::TIMELINE_PREFIX;
+use super::{bump, time_text};
 
 /// A reading of a leader's clock, in microseconds since 1970. Its text is RFC 3339.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,6 +21,10 @@ impl Time {
     /// Zero if `earlier` is later.
     pub(super) fn since(self, earlier: Time) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
+    }
+
+    pub(super) fn plus(self, microseconds: i64) -> Time {
+        Time(self.0.saturating_add_signed(microseconds))
     }
 
     pub(super) fn distance(self, other: Time) -> Duration {
@@ -38,10 +42,75 @@ impl FromStr for Time {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Time, Self::Err> {
-        let time: jiff::Timestamp = text.trim().parse().map_err(|_| {
-            "expected a date and time with Z or an offset, such as 2026-05-04T13:20:59Z or '2026-05-04 15:20:59+02:00'"
-        })?;
+        let time = time_text::parse(text, jiff::Timestamp::now(), jiff::tz::TimeZone::system)?;
         Ok(Time(time.as_microsecond().max(0).cast_unsigned()))
+    }
+}
+
+/// A place in a timeline's log: after all entries before `entry`, and after the first `request` requests of that one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Position {
+    /// The index of an entry.
+    pub entry: u64,
+    /// The number of its requests that have been applied.
+    pub request: u32,
+}
+
+impl Position {
+    pub(super) fn before(entry: u64) -> Position {
+        Position { entry, request: 0 }
+    }
+
+    /// The index after the last entry that it needs.
+    pub(super) fn end(self) -> u64 {
+        self.entry.saturating_add(self.request.min(1).into())
+    }
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.entry, self.request)
+    }
+}
+
+/// One state of one cluster, whatever the clocks said and however the archive grows. Its text is `TIMELINE@ENTRY.REQUEST`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NamedPoint {
+    /// The timeline's name.
+    pub timeline: String,
+    /// The place in it.
+    pub position: Position,
+}
+
+impl NamedPoint {
+    /// For [`crate::restore::Options::content_id`].
+    #[must_use]
+    pub fn digest(&self) -> u32 {
+        crc32c::crc32c(self.to_string().as_bytes())
+    }
+}
+
+impl fmt::Display for NamedPoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}@{}", self.timeline, self.position)
+    }
+}
+
+impl FromStr for NamedPoint {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<NamedPoint, Self::Err> {
+        let parse = || {
+            let (timeline, position) = text.trim().rsplit_once('@')?;
+            let (entry, request) = position.split_once('.')?;
+            let id = timeline.strip_prefix(TIMELINE_PREFIX).unwrap_or(timeline);
+            let id = Some(id).filter(|id| !id.is_empty() && !id.contains(|it: char| it == '/' || it.is_control()))?;
+            let position = Position { entry: entry.parse().ok()?, request: request.parse().ok()? };
+            Some(NamedPoint { timeline: format!("{TIMELINE_PREFIX}{id}"), position })
+        };
+        parse().ok_or("expected TIMELINE@ENTRY.REQUEST, as a restore prints it")
     }
 }
 
@@ -55,6 +124,8 @@ pub enum Point {
     Revision(i64),
     /// After the last request that the leader received up to this time.
     Time(Time),
+    /// At this place in a timeline's log.
+    Position(Position),
 }
 
 impl fmt::Display for Point {
@@ -63,6 +134,7 @@ impl fmt::Display for Point {
             Point::Newest => f.write_str("the newest point"),
             Point::Revision(revision) => write!(f, "revision {revision}"),
             Point::Time(time) => time.fmt(f),
+            Point::Position(position) => write!(f, "point {position}"),
         }
     }
 }
@@ -79,6 +151,8 @@ pub struct Range {
     pub last: (i64, Time),
     /// Its backups, relative to the archive's root.
     pub backups: Vec<String>,
+    /// The index of the next entry at its first backup, and at its end.
+    pub(super) entries: (u64, u64),
 }
 
 impl Range {
@@ -86,7 +160,9 @@ impl Range {
         match point {
             Point::Newest => true,
             Point::Revision(revision) => (self.first.0..=self.last.0).contains(&revision),
-            Point::Time(time) => (self.first.1..=self.last.1).contains(&time),
+            Point::Position(at) => self.entries.0 <= at.entry && at.end() <= self.entries.1,
+            // A time is turned into a position first.
+            Point::Time(_) => false,
         }
     }
 }
@@ -101,6 +177,8 @@ pub struct Extracted {
     pub time: Option<Time>,
     /// The timeline, if it is from an archive.
     pub timeline: Option<String>,
+    /// The place in that timeline.
+    pub position: Option<Position>,
     /// The highest revision in the source, which clients may have seen.
     pub newest_revision: i64,
     /// What the operator should know.
@@ -111,8 +189,14 @@ impl Extracted {
     /// A bump that is safe for clients. It is rounded, so that members agree on it even while the archive grows.
     #[must_use]
     pub fn bump(&self) -> u64 {
-        (self.newest_revision.max(self.revision).unsigned_abs() / BUMP_STEP + 2) * BUMP_STEP
-            - self.revision.unsigned_abs()
+        // It is not known how many members will be restored.
+        bump::bumped_revision(self.newest_revision.max(self.revision), usize::MAX).abs_diff(self.revision)
+    }
+
+    /// The point, if it is from an archive.
+    #[must_use]
+    pub fn point(&self) -> Option<NamedPoint> {
+        Some(NamedPoint { timeline: self.timeline.clone()?, position: self.position? })
     }
 }
 

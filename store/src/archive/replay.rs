@@ -3,18 +3,17 @@
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
 use super::catalog::Part;
 use super::point::Visit;
 use super::segment::{Segment, damaged};
-use super::{Change, Point, Time};
+use super::{Change, Point, Position, Time};
 use crate::apply::batches::Tracked;
 use crate::apply::stamp::{Stamp, commands_length};
-use crate::apply::{Applier, decode_header, encode_header};
-use crate::engine::Engine;
+use crate::apply::{Applier, decode_header, encode_header, meta};
+use crate::engine::{Batch, Engine, Family};
 use crate::log::{Entry, LogId};
 use crate::mvcc::Mvcc;
 use crate::planted::{self, NamedBug};
@@ -26,22 +25,31 @@ use crate::watch::Kind;
 /// Bytes of entries that are applied in one batch.
 const GROUP_BYTES: usize = 256 << 10;
 
-/// Leaders' clocks may differ by this much before a time counts as ambiguous.
-const SKEW_MAX: Duration = Duration::from_secs(1);
+/// Where a replay has ended.
+pub(super) struct Replayed {
+    pub(super) revision: i64,
+    pub(super) position: Position,
+    /// Of the last entry or the backup.
+    pub(super) time: Option<Time>,
+}
+
+/// The time of an entry, and whether its changes are visited.
+type Mark = (Option<Time>, bool);
 
 pub(super) struct Replay<'a, 'v> {
     mvcc: Mvcc,
     applier: Applier,
+    /// It is no time.
     point: Point,
+    /// The first and the last time of the changes that are visited.
+    times: (Time, Time),
     visit: &'a mut Visit<'v>,
     /// Entries that wait for one batch, and their bytes and number of requests.
-    group: Vec<(LogId, Option<Time>, Bytes)>,
+    group: Vec<(LogId, Mark, Bytes)>,
     group_size: (usize, i64),
     history: Option<History>,
-    /// The index of the next entry.
-    next: u64,
-    /// Of the last entry or the backup.
-    pub(super) time: Option<Time>,
+    position: Position,
+    time: Option<Time>,
 }
 
 impl<'a, 'v> Replay<'a, 'v> {
@@ -49,20 +57,34 @@ impl<'a, 'v> Replay<'a, 'v> {
         engine: &Arc<dyn Engine>,
         backup: &Part,
         point: Point,
+        times: (Time, Time),
         visit: &'a mut Visit<'v>,
     ) -> io::Result<Self> {
         let (mvcc, applier) = offline_applier(engine)?;
-        let (next, time) = (backup.end, Some(backup.time));
-        Ok(Replay { mvcc, applier, point, visit, group: Vec::new(), group_size: (0, 0), history: None, next, time })
+        let (position, time, group) = (Position::before(backup.end), Some(backup.time), Vec::new());
+        Ok(Replay { mvcc, applier, point, times, visit, group, group_size: (0, 0), history: None, position, time })
     }
 
-    pub(super) fn revision(&self) -> i64 {
+    fn revision(&self) -> i64 {
         self.mvcc.revision()
     }
 
-    /// Whether the point is a revision that has been reached.
+    /// Whether the point has been reached.
     pub(super) fn is_done(&self) -> bool {
-        matches!(self.point, Point::Revision(revision) if self.revision() >= revision)
+        match self.point {
+            Point::Revision(revision) => self.revision() >= revision,
+            Point::Position(position) => self.position >= position,
+            Point::Newest | Point::Time(_) => false,
+        }
+    }
+
+    /// Gives the state an index that depends only on the point, so that members agree on it whichever backup they began with.
+    pub(super) fn finish(self, engine: &dyn Engine) -> io::Result<Replayed> {
+        let term = meta::applied(&*engine.snapshot()).map_err(failed)?.map_or(0, |(term, _)| term);
+        let mut batch = Batch::default();
+        batch.put(Family::Meta, meta::APPLIED, meta::encode_applied(term, self.position.end().saturating_sub(1)));
+        engine.write(batch).map_err(failed)?;
+        Ok(Replayed { revision: self.revision(), position: self.position, time: self.time })
     }
 
     /// Applies the next segment, and breaks at the point.
@@ -70,11 +92,11 @@ impl<'a, 'v> Replay<'a, 'v> {
         if self.history.replace(segment.history.clone()).is_some_and(|it| !it.agrees_with(&segment.history)) {
             return Err(damaged(path, "it is from another history than the segment before it"));
         }
-        for entry in segment.entries.iter().skip(self.next.saturating_sub(part.first) as usize) {
-            if self.entry(entry, part.time)?.is_break() {
+        for entry in segment.entries.iter().skip(self.position.entry.saturating_sub(part.first) as usize) {
+            self.entry(entry, part.time)?;
+            if self.is_done() {
                 return self.flush().map(ControlFlow::Break);
             }
-            self.next += 1;
         }
         self.flush()?;
         if self.revision() < part.revision || (segment.is_exact && self.revision() != part.revision) {
@@ -84,65 +106,52 @@ impl<'a, 'v> Replay<'a, 'v> {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Fails if the replay has ended at a time that one of the `later` segments has again.
-    pub(super) fn require_steady_clock(&self, later: &[Part]) -> io::Result<()> {
-        let Point::Time(time) = self.point else { return Ok(()) };
-        let Some(again) = later.iter().rfind(|it| time.since(it.time) > SKEW_MAX) else { return Ok(()) };
-        Err(io::Error::other(format!(
-            "{time} is ambiguous, because a leader's clock was set back: it follows both revision {} and {}; use --to-revision",
-            self.revision(),
-            again.revision
-        )))
-    }
-
-    /// The entry is no later than `bound`.
-    fn entry(&mut self, entry: &Entry, bound: Time) -> io::Result<ControlFlow<()>> {
+    /// Applies an entry, or its requests up to the point. It is no later than `bound`.
+    fn entry(&mut self, entry: &Entry, bound: Time) -> io::Result<()> {
+        let index = entry.id.index;
+        self.position = Position::before(index + 1);
         // A restore has its own members.
-        let Content::Commands(mut commands) = content(entry).map_err(failed)? else {
-            return Ok(ControlFlow::Continue(()));
+        let commands = if let Content::Commands(it) = content(entry).map_err(failed)? { Some(it) } else { None };
+        let header = commands.map(|mut rest| decode_header(&mut rest).map(|(id, count)| (id, count, rest)));
+        let (header, time) = (header.transpose().map_err(failed)?, Stamp::of(&entry.payload).map(|stamp| stamp.time));
+        let count = header.as_ref().map_or(0, |it| it.1);
+        let may_end = match self.point {
+            Point::Position(at) if at.entry == index && at.request > count => {
+                return Err(io::Error::other(format!("there is no point {at}: that entry has {count} requests")));
+            }
+            Point::Position(at) => at.entry == index && at.request < count,
+            // A request raises the revision by at most one.
+            Point::Revision(revision) => self.revision() + self.group_size.1 + i64::from(count) >= revision,
+            Point::Newest | Point::Time(_) => false,
         };
-        let time = Stamp::of(&commands).map(|stamp| stamp.time);
-        if matches!(self.point, Point::Time(until) if time.unwrap_or(bound) > until) {
-            self.flush()?;
-            return time.map(|_| ControlFlow::Break(())).ok_or_else(|| {
-                let revision = self.revision();
-                io::Error::other(format!(
-                    "the changes after revision {revision} have no times, because their leader did not archive; use --to-revision"
-                ))
-            });
-        }
-        let (id, count) = decode_header(&mut commands).map_err(failed)?;
-        // A request raises the revision by at most one.
-        let at_most = self.revision() + self.group_size.1 + i64::from(count);
-        let may_end = matches!(self.point, Point::Revision(revision) if at_most >= revision);
+        let Some((id, count, mut commands)) = header else { return Ok(()) };
+        let mark = (time, self.times.0 <= time.unwrap_or(bound) && time.is_none_or(|it| it <= self.times.1));
         self.time = time;
-        if may_end && !planted::is(NamedBug::RestoreWholeBatch) {
-            // The single requests below are not tracked, so their batch is checked and recorded here.
-            self.flush()?;
-            if self.applier.begin().skips(&entry.payload).map_err(failed)? {
-                return Ok(ControlFlow::Continue(()));
-            }
-            self.group.extend(Tracked::of(&entry.payload).map(|it| (entry.id, time, it.without_commands())));
-            for _ in 0..count {
-                let length =
-                    commands_length(&commands, 1).ok_or_else(|| io::Error::other("a log entry is truncated"))?;
-                let mut single = BytesMut::new();
-                encode_header(id, 1, &mut single);
-                single.extend_from_slice(&commands.split_to(length));
-                self.group.push((entry.id, time, single.freeze()));
-                self.flush()?;
-                if self.is_done() {
-                    break;
-                }
-            }
-        } else {
-            self.group.push((entry.id, time, entry.payload.clone()));
+        if !may_end || planted::is(NamedBug::RestoreWholeBatch) {
+            self.group.push((entry.id, mark, entry.payload.clone()));
             self.group_size = (self.group_size.0 + entry.payload.len(), self.group_size.1 + i64::from(count));
-            if may_end || self.group_size.0 >= GROUP_BYTES {
-                self.flush()?;
+            return if may_end || self.group_size.0 >= GROUP_BYTES { self.flush() } else { Ok(()) };
+        }
+        // The single requests below are not tracked, so their batch is checked and recorded here.
+        self.flush()?;
+        if self.applier.begin().skips(&entry.payload).map_err(failed)? {
+            return Ok(());
+        }
+        self.group.extend(Tracked::of(&entry.payload).map(|it| (entry.id, mark, it.without_commands())));
+        for request in 1..=count {
+            let length = commands_length(&commands, 1).ok_or_else(|| io::Error::other("a log entry is truncated"))?;
+            let mut single = BytesMut::new();
+            encode_header(id, 1, &mut single);
+            single.extend_from_slice(&commands.split_to(length));
+            self.group.push((entry.id, mark, single.freeze()));
+            self.flush()?;
+            self.position =
+                if request < count { Position { entry: index, request } } else { Position::before(index + 1) };
+            if self.is_done() {
+                break;
             }
         }
-        Ok(if self.is_done() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        Ok(())
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -154,8 +163,9 @@ impl<'a, 'v> Replay<'a, 'v> {
             times.extend(replies.last().map(|reply| (reply.revision, time)));
         }
         for made in applying.write(last.term, last.index, &mut || false).map_err(failed)? {
-            let time = times.get(times.partition_point(|it| it.0 < made.revision)).and_then(|it| it.1);
-            for event in made.events {
+            let (time, is_wanted) =
+                times.get(times.partition_point(|it| it.0 < made.revision)).map_or((None, true), |it| it.1);
+            for event in made.events.into_iter().filter(|_| is_wanted) {
                 let is_delete = event.kind == Kind::Delete;
                 (self.visit)(Change { time, revision: made.revision, key: event.key, is_delete })?;
             }
@@ -164,7 +174,7 @@ impl<'a, 'v> Replay<'a, 'v> {
     }
 }
 
-/// Reads `data` as a name, as a URL, and as a segment with a valid checksum, which it replays. The first byte has the number of entries,
+/// Reads `data` as a name, a URL, a time, a point, a key file, a record, a packed file, and as a segment with a valid checksum, which it replays. The first byte has the number of entries,
 /// and the second the point.
 #[cfg(any(test, fuzzing))]
 pub(crate) fn fuzz(data: &[u8]) {
@@ -173,15 +183,27 @@ pub(crate) fn fuzz(data: &[u8]) {
         Part::parse(kind, &String::from_utf8_lossy(data)).map(|part| part.time.to_string());
     }
     drop(fairlead_destination::Destination::of_object(&String::from_utf8_lossy(data)));
+    let text = String::from_utf8_lossy(data);
+    text.parse::<Time>().map(|time| time.to_string()).ok();
+    if let Ok(point) = text.parse::<super::NamedPoint>() {
+        assert_eq!(point.to_string().parse(), Ok(point));
+    }
+    let keys = super::Keys::parse(data).unwrap_or_default();
+    drop(super::record::Published::decode("", data));
+    drop(super::envelope::unpack("", &keys, &mut &data[..], &mut io::sink(), 1 << 20));
     let [count, point, content @ ..] = data else { return };
     let backup = Part { first: 0, end: 1, time: Time(0), revision: 1, kind: Kind::Backup, bytes: 0 };
     let part = Part { first: 1, end: 1 + u64::from(*count), kind: Kind::Segment, ..backup };
     let file = [content, &super::segment::checksum("", content)].concat();
-    let Ok(segment) = Segment::decode("", &part, file.into()) else { return };
-    assert_eq!(Segment::decode("", &part, segment.encode("")).ok().as_ref(), Some(&segment));
-    let point = if *point < 128 { Point::Revision(2 + i64::from(*point)) } else { Point::Time(Time((*point).into())) };
+    let open = |path, part: &Part, file| super::segment::SegmentFile::decode(path, part, file)?.open(&keys);
+    let Ok(segment) = open(String::new(), &part, file.into()) else { return };
+    let (packed, file) = segment.clone().encode("", part, Some(&[])).expect("memory takes it");
+    assert_eq!(open(packed.path(""), &packed, file).ok().as_ref(), Some(&segment));
+    let position = Position { entry: 1 + u64::from(point & 15), request: u32::from(point >> 4 & 7) };
+    let point = if *point < 128 { Point::Revision(2 + i64::from(*point)) } else { Point::Position(position) };
     let (engine, mut visit): (Arc<dyn Engine>, _) = (Arc::new(crate::engine::mem::MemEngine::new()), |_| Ok(()));
-    let mut replay = Replay::new(&engine, &backup, point, &mut visit).expect("an empty state opens");
+    let mut replay =
+        Replay::new(&engine, &backup, point, (Time(0), Time(0)), &mut visit).expect("an empty state opens");
     drop(replay.segment("", &part, segment));
     assert!(!matches!(point, Point::Revision(revision) if replay.revision() > revision));
 }
@@ -216,8 +238,13 @@ mod tests {
                 Ok(())
             };
             let backup = Part { first: 0, end: 1, time: Time(0), revision: 1, kind: Kind::Backup, bytes: 0 };
-            let mut replay = Replay::new(&engine, &backup, Point::Revision(revision), &mut visit).unwrap();
-            _ = entries.iter().try_for_each(|entry| replay.entry(entry, Time(0)).unwrap());
+            let mut replay =
+                Replay::new(&engine, &backup, Point::Revision(revision), (Time(0), Time(0)), &mut visit).unwrap();
+            for entry in &entries {
+                if !replay.is_done() {
+                    replay.entry(entry, Time(0)).unwrap();
+                }
+            }
             replay.flush().unwrap();
             drop(replay);
             assert_eq!(keys, b"abcde"[..5.min(revision as usize - 1)], "to revision {revision}");

@@ -1,83 +1,46 @@
-//! Finds the timeline that a new leader continues.
+//! Finds the timeline that a new leader continues, or begins one, and enters the leader into its record.
 //!
-//! Its name has the cluster's request epoch, which is random at each founding and restore. Copies and rollbacks of a cluster
-//! keep the epoch, so a timeline is continued only if its newest segment is shown to be of this member's history.
+//! A timeline's name has the cluster's request epoch, which is random at each founding and restore. Copies and rollbacks of a
+//! cluster keep the epoch and the record, so a timeline is continued only if its files are of this member's history, and no
+//! other cluster still writes it.
 
 use std::io;
 
 use fairlead_destination::Destination;
 
-use super::catalog::{self, Kind, Part, TIMELINE_PREFIX, Timeline};
-use super::segment::{Segment, is_damage};
+use super::agreement::Votes;
+use super::catalog::{Part, TIMELINE_PREFIX, Timeline};
+use super::host::Host;
+use super::ledger::{self, Ledger};
+use super::record::{Owner, Parent, Published, Record};
+use super::segment::{Header, SegmentFile, digest, is_damage};
 use super::task::{Member, detached};
-use crate::log::Entry;
+use super::{NamedPoint, Position, audit, owner};
 use crate::member::version;
-use crate::raft::{Feed, History};
+use crate::simulated;
 
 /// Damaged segments at the end of a timeline that are passed over.
 const DAMAGED_MAX: usize = 8;
 
-struct Candidate {
-    /// Without the segments before its newest backup.
-    timeline: Timeline,
+/// A timeline as the destination has it.
+#[derive(Default)]
+pub(super) struct Found {
+    /// Without the segments before its newest backup, unless it has no record yet.
+    pub(super) timeline: Timeline,
     /// The newest intact segment.
-    head: Part,
-    history: History,
-    last_entry: Option<Entry>,
+    pub(super) head: Option<(Part, Header)>,
+    pub(super) published: Option<Published>,
 }
 
-/// The timeline, and the segment to continue from if it is not new.
-pub(super) async fn find(member: &Member) -> io::Result<(Timeline, Option<Part>)> {
-    let (ctx, destination) = (&member.ctx, member.target.destination.clone());
-    let epoch = ctx.members.request_epoch().filter(|_| ctx.members.cluster_version() >= version::STAMPS);
-    let epoch = epoch.ok_or_else(|| {
-        io::Error::other("the archive begins once every member runs this version; upgrade, start or remove the others")
-    })?;
-    let name = format!("{TIMELINE_PREFIX}{epoch:016x}");
-    let prefix = name.clone();
-    let candidates = detached(move || {
-        let mut candidates = Vec::new();
-        for name in destination.directories()?.into_iter().filter(|name| name.starts_with(&prefix)) {
-            let timeline = list_recent(&destination, name)?;
-            if timeline.parts().next().is_some() {
-                candidates.push(Candidate::read(&destination, timeline)?);
-            }
-        }
-        Ok(candidates)
-    });
-    let candidates = candidates.await?;
-    // After the listing, so that nothing in it is ahead of this member unless it is from another history.
-    ctx.consensus.read_barrier().await.map_err(|error| io::Error::other(format!("no quorum: {error}")))?;
-    let (is_fork, feed) = (!candidates.is_empty(), member.feed.clone());
-    let own = candidates.into_iter().flatten().filter(move |candidate| candidate.is_continued_by(&feed));
-    if let Some(found) = detached(move || Ok(own.max_by_key(|it| (it.head.end, it.head.time)))).await? {
-        return Ok((found.timeline, Some(found.head)));
-    }
-    if !is_fork {
-        return Ok((Timeline { name, ..Timeline::default() }, None));
-    }
-    tracing::warn!(target: "archive", timeline = name, "this cluster is not known to continue its timeline, as after a rollback or a copy; beginning another");
-    Ok((Timeline { name: format!("{name}-{:08x}", rand::random::<u32>()), ..Timeline::default() }, None))
-}
-
-fn list_recent(destination: &Destination, name: String) -> io::Result<Timeline> {
-    let backups = catalog::list(destination, &name, Kind::Backup, "")?.0;
-    let after = backups.last().map(|backup| format!("{:016x}", backup.end)).unwrap_or_default();
-    let mut segments = catalog::list(destination, &name, Kind::Segment, &after)?.0;
-    if segments.len() < 2 && !after.is_empty() {
-        segments = catalog::list(destination, &name, Kind::Segment, "")?.0;
-    }
-    Ok(Timeline { name, backups, segments, cut: Vec::new() })
-}
-
-impl Candidate {
-    fn read(destination: &Destination, mut timeline: Timeline) -> io::Result<Option<Candidate>> {
+impl Found {
+    fn read(destination: &Destination, name: String, in_full: bool) -> io::Result<Found> {
+        let published = Published::fetch_intact(destination, &name)?;
+        let list = if in_full { Timeline::list } else { Timeline::list_recent };
+        let mut timeline = list(destination, name)?;
         for _ in 0..=DAMAGED_MAX {
-            let Some(&head) = timeline.segments.iter().max_by_key(|it| (it.end, it.time)) else { break };
-            match Segment::fetch(destination, &timeline.name, &head) {
-                Ok(Segment { history, mut entries, .. }) => {
-                    return Ok(Some(Candidate { timeline, head, history, last_entry: entries.pop() }));
-                }
+            let Some(&head) = timeline.head() else { break };
+            match SegmentFile::fetch(destination, &timeline.name, &head) {
+                Ok(file) => return Ok(Found { timeline, head: Some((head, file.header)), published }),
                 // One that has just been replaced is not found, and the next listing has its successor.
                 Err(error) if is_damage(&error) && error.kind() != io::ErrorKind::NotFound => {
                     tracing::warn!(target: "archive", %error, "continuing before a damaged segment");
@@ -86,17 +49,184 @@ impl Candidate {
                 Err(error) => return Err(error),
             }
         }
-        Ok(None)
+        Ok(Found { timeline, head: None, published })
     }
 
-    fn is_continued_by(&self, feed: &Feed) -> bool {
-        let own = feed.history();
-        let differs = |entry: &Entry| {
-            feed.read(entry.id.index, entry.id.index + 1, 0).is_ok_and(|own| own.first() != Some(entry))
+    fn is_empty(&self) -> bool {
+        self.published.is_none() && self.timeline.parts().next().is_none()
+    }
+
+    /// Whether all in it is of this member's history.
+    async fn is_own(&self, host: &dyn Host, agreed: Option<&Record>) -> io::Result<bool> {
+        let own = host.history();
+        let is_known = |it: &Record| {
+            agreed.is_some_and(|own| {
+                it.generation < own.generation || (it.generation, &it.writer) == (own.generation, &own.writer)
+            })
         };
-        self.timeline.parts().all(|part| part.end <= own.applied.index + 1)
-            && own.agrees_with(&self.history)
-            && feed.forced_at() <= Some(self.history.applied.index)
-            && !self.last_entry.as_ref().is_some_and(differs)
+        let record = self.published.as_ref().map(|it| &it.record);
+        if !record.is_none_or(is_known) || self.timeline.parts().any(|part| part.end > own.applied.index + 1) {
+            return Ok(false);
+        }
+        let Some((head, header)) = &self.head else { return Ok(record.is_some()) };
+        let last = if head.is_empty() { None } else { host.read(head.end - 1, head.end, 0).await?.pop() };
+        Ok(own.agrees_with(&header.history)
+            && host.forced_at() <= Some(header.history.applied.index)
+            && last.is_none_or(|entry| digest(&entry) == header.last_entry))
+    }
+}
+
+/// What a leader knows from before its term.
+pub(super) struct Past<'a> {
+    pub(super) ledger: &'a mut Ledger,
+    /// The first term in which this process has heard from a leader.
+    pub(super) first_led: Option<u64>,
+}
+
+/// Afterwards the ledger has the record of the returned timeline, with this member as its writer.
+pub(super) async fn take_over(member: &Member, term: u64, past: Past<'_>, votes: &Votes) -> io::Result<Found> {
+    let (host, ledger) = (&*member.host, past.ledger);
+    let status = host.status();
+    let epoch = status.epoch.filter(|_| status.cluster_version >= version::STAMPS).ok_or_else(|| {
+        io::Error::other("the archive begins once every member runs this version; upgrade, start or remove the others")
+    })?;
+    let first_name = format!("{TIMELINE_PREFIX}{epoch:016x}");
+    // A new leader may not have applied the last record yet.
+    require_quorum(host, ledger).await?;
+    let known = ledger.agreed().map(|it| it.timeline.clone());
+    let candidates = candidates(member, &first_name, known.clone()).await?;
+    // Again, so that nothing in the listing is ahead of this member unless it is from another history.
+    require_quorum(host, ledger).await?;
+    let mut own = None::<Found>;
+    let mut foreign = None;
+    for candidate in candidates {
+        if !candidate.is_own(host, ledger.agreed()).await? {
+            foreign =
+                Some((candidate, "its files are not all of this cluster's history, as after a rollback or a copy"));
+        } else if own.as_ref().is_none_or(|it| it.timeline.head() < candidate.timeline.head()) {
+            own = Some(candidate);
+        }
+    }
+    if let Some(published) = own.as_mut().and_then(|it| it.published.as_mut())
+        && owner::is_alive(member, published, past.first_led).await?
+    {
+        foreign = own.take().map(|it| (it, "another cluster is writing it, so this one is a copy"));
+    }
+
+    let (mut record, position) = (ledger.present(), host.position().await?);
+    let found = match (own, foreign, known) {
+        (Some(found), ..) => {
+            continue_record(&mut record, &found, host, &member.target.destination.to_string());
+            found
+        }
+        (None, Some((parent, reason)), _) => {
+            let name = format!("{first_name}-{:08x}", simulated::number() as u32);
+            tracing::warn!(target: "archive", parent = parent.timeline.name, timeline = name, "beginning another timeline: {reason}");
+            let shared = Position::before(record.end.max(host.archived()).min(position.0));
+            let point = NamedPoint { timeline: parent.timeline.name.clone(), position: shared }.to_string();
+            let parent = Parent { point, last_segment: parent.timeline.head().map(Part::name) };
+            begin_record(&mut record, name, Some(parent), position)
+        }
+        (None, None, Some(name)) => {
+            let destination = member.target.destination.to_string();
+            if record.destination != destination {
+                member.metrics.gaps.inc();
+                tracing::error!(target: "archive", before = record.destination, destination, "the destination has changed, and lacks changes that were archived; all members need the same one");
+                (record.backups, record.gaps, record.breaks) = Default::default();
+                (record.end, record.revision) = position;
+            }
+            record.end = record.end.max(host.archived());
+            Found { timeline: Timeline { name, ..Timeline::default() }, ..Found::default() }
+        }
+        (None, None, None) => {
+            if host.archived() > 0 {
+                member.report_losses(vec![format!("all files of {first_name} are missing")], false);
+            }
+            // A member that is not running yet may be the one with the key.
+            let (parent, recipients) = restored_from(member).await?.unzip();
+            record.recipients.extend(recipients.into_iter().flatten());
+            begin_record(&mut record, first_name, parent, position)
+        }
+    };
+    // This may be a copy of a cluster that is stopped.
+    if record.generation > 0 && !owner::is_known(&record.writer, &host.owner(), past.first_led) {
+        record.inherit_retention();
+        tracing::info!(target: "archive", timeline = record.timeline, member = record.writer.member, host = record.writer.host, "continuing the timeline of a writer that has stopped; its retention holds for its files");
+    }
+    (record.cluster, record.writer) = (host.cluster_name(), Owner { term, ..host.owner() });
+    record.destination = member.target.destination.to_string();
+    record.adopt(votes);
+    if !record.recipients.is_empty() && !ledger::is_replicated(host) {
+        return Err(io::Error::other("encryption begins once every member runs this version; upgrade the others"));
+    }
+    ledger.store(host, record).await?;
+    Ok(found)
+}
+
+async fn require_quorum(host: &dyn Host, ledger: &mut Ledger) -> io::Result<()> {
+    if !host.has_quorum().await {
+        return Err(io::Error::other("no quorum"));
+    }
+    ledger.refresh(host);
+    Ok(())
+}
+
+/// The timeline of the record, or else all of the epoch, without those that have no files.
+async fn candidates(member: &Member, first_name: &str, known: Option<String>) -> io::Result<Vec<Found>> {
+    let (destination, prefix) = (member.target.destination.clone(), first_name.to_owned());
+    let in_full = known.is_none() && ledger::is_replicated(&*member.host);
+    detached(move || {
+        let names = known.map_or_else(|| destination.directories(), |name| Ok(vec![name]))?;
+        let names = names.into_iter().filter(|name| name.starts_with(&prefix));
+        let found: io::Result<Vec<Found>> = names.map(|name| Found::read(&destination, name, in_full)).collect();
+        Ok(found?.into_iter().filter(|it| !it.is_empty()).collect())
+    })
+    .await
+}
+
+/// With the parent's recipients.
+async fn restored_from(member: &Member) -> io::Result<Option<(Parent, Vec<String>)>> {
+    let Some(point) = member.host.restored_from().and_then(|it| it.parse::<NamedPoint>().ok()) else { return Ok(None) };
+    let (destination, name) = (member.target.destination.clone(), point.timeline.clone());
+    let read = move || Ok((Published::fetch_intact(&destination, &name)?, Timeline::list_recent(&destination, name)?));
+    let (published, parent) = detached(read).await?;
+    let recipients = published.map(|it| it.record.recipients).unwrap_or_default();
+    Ok(Some((Parent { point: point.to_string(), last_segment: parent.head().map(Part::name) }, recipients)))
+}
+
+/// The agreed retention and keys carry over to a fork.
+fn begin_record(record: &mut Record, timeline: String, parent: Option<Parent>, (end, revision): (u64, i64)) -> Found {
+    let Record { retention, recipients, running, .. } = std::mem::take(record);
+    let name = timeline.clone();
+    *record = Record { timeline, parent, retention, recipients, running, end, revision, ..Record::default() };
+    Found { timeline: Timeline { name, ..Timeline::default() }, ..Found::default() }
+}
+
+fn continue_record(record: &mut Record, found: &Found, host: &dyn Host, destination: &str) {
+    let timeline = &found.timeline;
+    let changes = timeline.segments.iter().filter(|it| !it.is_marker());
+    let (end, revision) = changes.map(|it| (it.end, it.revision)).max().unwrap_or_default();
+    if record.generation == 0 {
+        // Earlier releases have written it. Nobody knows any more whether a gap in it is a loss.
+        begin_record(record, timeline.name.clone(), None, (end, revision));
+        let from = timeline.backups.first().map_or(end, |it| it.end);
+        audit::holes(timeline, (from, end), &[]).into_iter().for_each(|(from, to)| record.add_gap(from, to));
+        return;
+    }
+    let published = found.published.as_ref().map(|it| &it.record);
+    match published.filter(|it| record.destination != destination && it.destination == destination) {
+        // A leader has written elsewhere meanwhile, so this destination's own record says what it should have.
+        Some(it) => {
+            (record.backups, record.gaps, record.breaks) = (it.backups.clone(), it.gaps.clone(), it.breaks.clone());
+            (record.kept_from, record.end, record.revision) = (it.kept_from, it.end, it.revision);
+        }
+        None => record.end = record.end.max(host.archived()),
+    }
+    (record.end, record.revision) = (record.end.max(end), record.revision.max(revision));
+    if let Some(published) = published {
+        record.end = record.end.max(published.end);
+        if published.generation == record.generation {
+            record.running = record.running.max(published.running);
+        }
     }
 }

@@ -1,32 +1,47 @@
-//! The archive's task on every member: it holds the log that is not archived, and writes while the member leads.
+//! The archive's task on every member: it holds the log that is not archived, tries the destination, and writes while the member leads.
 
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_destination::Destination;
 use fairlead_task::SpawnBoxed as _;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::backups::Backups;
+use super::agreement::{Vote, Votes, Wishes};
+use super::clock::SKEW_MAX;
+use super::host::{self, Host, Running};
 use super::metrics::Metrics;
-use super::writer::Writer;
-use crate::disk::Reserve;
+use super::writer::{Lasting, Writer};
+use super::{Health, probe};
+use crate::config::Config;
 use crate::log::LogId;
 use crate::raft::Feed;
 use crate::rpc::Context;
+use crate::simulated;
 
 /// How often the log is read. The entries are then still in its cache.
-const POLL: Duration = Duration::from_millis(100);
+pub(super) const POLL: Duration = Duration::from_millis(100);
 
 /// The longest pause after a failure.
 const RETRY_MAX: Duration = Duration::from_secs(3);
 
 /// How long a stop waits for the last segment.
 const LAST_SEGMENT_MAX: Duration = Duration::from_secs(6);
+
+/// A small request that makes no progress for so long is sent again, with the destination's own limit.
+const STALL_MAX: Duration = Duration::from_secs(3);
+
+/// How often the voters are asked for their flags and clocks.
+const VOTE_EVERY: Duration = Duration::from_secs(2);
+
+/// How much older than two intervals the newest point may be.
+const AGE_SLACK: Duration = Duration::from_secs(30);
 
 /// Entries without a stamp that a follower sees in one term before it warns. One or two may precede the cluster version.
 const UNSTAMPED_MAX: usize = 3;
@@ -40,10 +55,14 @@ pub(crate) struct Archiver {
 
 /// What the parts of the archiver share.
 pub(super) struct Member {
-    pub(super) ctx: Context,
-    pub(super) feed: Feed,
+    pub(super) host: Arc<dyn Host>,
     pub(super) target: Target,
+    /// Between two segments; zero without them.
+    pub(super) interval: Duration,
+    pub(super) backup_interval: Duration,
+    pub(super) wishes: Wishes,
     pub(super) metrics: Metrics,
+    pub(super) health: Arc<Health>,
 }
 
 /// The part of [`Member`] that blocking calls get. It keeps neither the log nor the state open.
@@ -51,7 +70,8 @@ pub(super) struct Member {
 pub(super) struct Target {
     pub(super) destination: Destination,
     pub(super) data_dir: PathBuf,
-    pub(super) reserve: Reserve,
+    /// Whether the data's disk can spare so many bytes.
+    pub(super) can_spare: Arc<dyn Fn(u64) -> bool + Send + Sync>,
 }
 
 impl Target {
@@ -59,10 +79,18 @@ impl Target {
     pub(super) fn require_room(&self, bytes: u64) -> io::Result<()> {
         let Some(path) = self.destination.local_path() else { return Ok(()) };
         let device = std::path::absolute(path)?.ancestors().find_map(|it| it.metadata().ok()).map(|it| it.dev());
-        if device == Some(self.data_dir.join("member").metadata()?.dev()) && !self.reserve.can_spare(bytes) {
+        if !(self.can_spare)(bytes) && device == Some(self.data_dir.join("member").metadata()?.dev()) {
             return Err(io::Error::other("it is on the data's disk, which is nearly full"));
         }
         Ok(())
+    }
+
+    /// Runs a small request, so that one that hangs does not leave much unarchived.
+    pub(super) fn quickly<T>(&self, request: &dyn Fn(&Destination) -> io::Result<T>) -> io::Result<T> {
+        match request(&self.destination.with_stall_limit(STALL_MAX)) {
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => request(&self.destination),
+            other => other,
+        }
     }
 }
 
@@ -71,29 +99,55 @@ pub(super) fn detached<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> impl Future<Output = io::Result<T>> {
     let (done, result) = oneshot::channel();
-    let work: Box<dyn FnOnce() + Send> = Box::new(move || drop(done.send(work())));
-    let spawned = std::thread::Builder::new().name("archive".to_owned()).spawn(work);
+    let spawned = spawn(Box::new(move || drop(done.send(work()))));
     async move {
         spawned?;
         result.await.map_err(io::Error::other)?
     }
 }
 
+fn spawn(work: Box<dyn FnOnce() + Send>) -> io::Result<()> {
+    if simulated::here() {
+        work();
+        return Ok(());
+    }
+    std::thread::Builder::new().name("archive".to_owned()).spawn(work).map(drop)
+}
+
 impl Archiver {
     /// Call before Raft runs, so that no unarchived entry is purged.
-    pub(crate) fn start(ctx: &Context, feed: Feed, data_dir: PathBuf) -> prometheus::Result<Archiver> {
+    pub(crate) fn start(ctx: &Context, feed: Feed, config: &Config) -> prometheus::Result<Archiver> {
         let (mut archiver, options) = (Archiver::default(), &ctx.extras().options);
         let (metrics, interval) = (Metrics::register(ctx.metrics.registry())?, options.archive.interval);
         let Some(destination) = options.archive.destination.clone() else { return Ok(archiver) };
-        metrics.interval.set(if interval.is_zero() { options.backup.interval } else { interval }.as_secs_f64());
         feed.enable(!interval.is_zero());
-        let target = Target { destination, data_dir, reserve: ctx.disk.clone() };
-        let (member, stopping) = (Member { ctx: ctx.clone(), feed, target, metrics }, archiver.stopping.clone());
+        let (data_dir, reserve) = (config.data_dir.clone(), ctx.disk.clone());
+        let host = Arc::new(Running {
+            ctx: ctx.clone(),
+            feed,
+            owner: host::owner(&config.name, &data_dir),
+            data_dir: data_dir.clone(),
+        });
+        let member = Member {
+            host: host.clone(),
+            target: Target { destination, data_dir, can_spare: Arc::new(move |bytes| reserve.can_spare(bytes)) },
+            interval,
+            backup_interval: options.backup.interval,
+            wishes: Wishes::of(options),
+            metrics,
+            health: ctx.extras().archive.clone(),
+        };
+        member.metrics.interval.set(member.cadence().as_secs_f64());
+        let stopping = archiver.stopping.clone();
         archiver.task.spawn_boxed(async move {
+            let run = async {
+                stopping.run_until_cancelled(host.ctx.ready()).await;
+                member.run(&stopping).await;
+            };
             tokio::select! {
                 biased;
-                () = member.write(&stopping) => {}
-                () = member.hold_log() => {}
+                () = run => {}
+                () = hold_log(&host) => {}
             }
         });
         Ok(archiver)
@@ -109,35 +163,102 @@ impl Archiver {
     }
 }
 
-impl Member {
-    async fn hold_log(&self) {
-        let (mut unstamped, mut count) = (None::<LogId>, 0);
-        loop {
-            let reserve = self.target.reserve.clone();
-            let has_room = crate::simulated::blocking(move || reserve.can_spare(0)).await.unwrap_or(false);
-            if let Some(id) = self.feed.follow(self.ctx.mvcc.revision(), has_room).filter(|id| Some(*id) != unstamped) {
-                count = if unstamped.replace(id).is_some_and(|last| last.term == id.term) { count + 1 } else { 1 };
-                if count == UNSTAMPED_MAX {
-                    tracing::warn!(target: "archive", term = id.term, "the leader archives no changes; give every member the same --archive-to and --archive-interval");
-                }
+async fn hold_log(host: &Running) {
+    let (mut unstamped, mut count) = (None::<LogId>, 0);
+    loop {
+        let reserve = host.ctx.disk.clone();
+        let has_room = simulated::blocking(move || reserve.can_spare(0)).await.unwrap_or(false);
+        if let Some(id) = host.feed.follow(host.ctx.mvcc.revision(), has_room).filter(|id| Some(*id) != unstamped) {
+            count = if unstamped.replace(id).is_some_and(|last| last.term == id.term) { count + 1 } else { 1 };
+            if count == UNSTAMPED_MAX {
+                tracing::warn!(target: "archive", term = id.term, "the leader archives no changes; give every member the same --archive-to and --archive-interval");
             }
-            tokio::time::sleep(2 * POLL).await;
+        }
+        tokio::time::sleep(2 * POLL).await;
+    }
+}
+
+impl Member {
+    /// How often the newest point should advance.
+    fn cadence(&self) -> Duration {
+        if self.interval.is_zero() { self.backup_interval } else { self.interval }
+    }
+
+    /// [`Target::quickly`], on a thread of its own.
+    pub(super) fn quickly<T: Send + 'static>(
+        &self,
+        request: impl Fn(&Destination) -> io::Result<T> + Send + 'static,
+    ) -> impl Future<Output = io::Result<T>> {
+        let target = self.target.clone();
+        detached(move || target.quickly(&request))
+    }
+
+    /// Returns after the last segment.
+    pub(super) async fn run(&self, stopping: &CancellationToken) {
+        self.health.update(|it| it.report.has_changes = !self.interval.is_zero());
+        let Some(first) = stopping.run_until_cancelled(self.vote()).await else { return };
+        let (sender, votes) = watch::channel(first);
+        let voting = async {
+            loop {
+                tokio::time::sleep(VOTE_EVERY).await;
+                sender.send_replace(self.vote().await);
+            }
+        };
+        let assessing = async {
+            loop {
+                let report = self.health.assess(self.host.now(), 2 * self.cadence() + AGE_SLACK);
+                self.metrics.problems.set(report.problems.len() as i64);
+                self.metrics.warnings.set(report.warnings.len() as i64);
+                tokio::time::sleep(2 * POLL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.write(&votes, stopping) => {}
+            () = voting => {}
+            () = probe::run(self) => {}
+            () = assessing => {}
         }
     }
 
-    async fn write(&self, stopping: &CancellationToken) {
-        stopping.run_until_cancelled(self.ctx.ready()).await;
-        let (mut writer, mut backups, mut pause) = (None, Backups::default(), POLL);
-        loop {
-            let is_stopping = stopping.is_cancelled();
-            match self.step(&mut writer, &mut backups, is_stopping).await {
-                Ok(()) => pause = POLL,
-                Err(error) => {
-                    self.metrics.failures.inc();
-                    tracing::error!(target: "archive", destination = %self.target.destination, %error, "cannot archive");
-                    pause = (2 * pause).min(RETRY_MAX);
-                }
+    /// Asks the voters, and corrects the clock.
+    async fn vote(&self) -> Votes {
+        let own = Vote { wishes: self.wishes.clone(), offset: Some(0) };
+        let votes = Votes(std::iter::once(Some(own)).chain(self.host.ask_voters().await).collect());
+        let (offset, mut warnings) = (votes.clock_offset(), Vec::new());
+        offset.inspect(|offset| self.host.clock().correct(self.host.own_time(), *offset));
+        let differs = |it: &i64| u128::from(it.unsigned_abs()) > SKEW_MAX.as_micros();
+        if let Some(offset) = offset.or(votes.offsets().into_iter().find(differs)).filter(differs) {
+            let (seconds, side) = (offset.abs() / 1_000_000, if offset > 0 { "behind" } else { "ahead of" });
+            let other = if votes.clock_offset().is_some() {
+                "the majority's, which the archive uses"
+            } else {
+                "another voter's"
+            };
+            let warning = format!("this member's clock is {seconds} s {side} {other}");
+            if !self.health.read(|it| it.vote_warnings.iter().any(|it| it.contains("clock"))) {
+                tracing::warn!(target: "archive", "{warning}");
             }
+            warnings.push(warning);
+        }
+        warnings.extend(votes.dissent(&self.wishes));
+        self.health.update(|it| it.vote_warnings = warnings);
+        votes
+    }
+
+    async fn write(&self, votes: &watch::Receiver<Votes>, stopping: &CancellationToken) {
+        let (mut writer, mut lasting, mut pause) = (None, Lasting::new(), POLL);
+        loop {
+            let (is_stopping, votes) = (stopping.is_cancelled(), votes.borrow().clone());
+            let result = self.step(&mut writer, &mut lasting, &votes, is_stopping).await;
+            pause = if result.is_ok() { POLL } else { (2 * pause).min(RETRY_MAX) };
+            // After a change of leader, the next one does the work.
+            let error = result.err().filter(|_| is_stopping || self.host.status().leading.is_some());
+            if let Some(error) = &error {
+                self.metrics.failures.inc();
+                tracing::error!(target: "archive", destination = %self.target.destination, %error, "cannot archive");
+            }
+            self.health.update(|it| it.write_error = error.map(|it| it.to_string()));
             if is_stopping {
                 return;
             }
@@ -145,17 +266,55 @@ impl Member {
         }
     }
 
-    /// After a failure the archive is listed again, because an upload may have succeeded all the same.
-    async fn step(&self, kept: &mut Option<Writer>, backups: &mut Backups, is_stopping: bool) -> io::Result<()> {
-        let term = self.feed.leading();
-        let mut writer = match (kept.take().filter(|writer| writer.is_current(term)), term) {
+    async fn step(
+        &self,
+        kept: &mut Option<Writer>,
+        lasting: &mut Lasting,
+        votes: &Votes,
+        is_stopping: bool,
+    ) -> io::Result<()> {
+        let status = self.host.status();
+        lasting.first_led = lasting.first_led.or(status.led).or(status.leading);
+        lasting.ledger.refresh(&*self.host);
+        self.health
+            .update(|it| it.leading_since = status.leading.map(|_| it.leading_since.unwrap_or_else(Instant::now)));
+        let mut writer = match (kept.take().filter(|writer| writer.is_current(self, status.leading)), status.leading) {
             (Some(writer), _) => writer,
-            (None, Some(term)) => Writer::resume(self, term, backups).await?,
-            (None, None) => return Ok(()),
+            (None, Some(term)) => Writer::resume(self, term, lasting, votes).await?,
+            (None, None) => {
+                self.metrics.time.set(0.0);
+                self.health.update(|it| it.newest = None);
+                return Ok(());
+            }
         };
-        let is_last = is_stopping || term.is_none();
-        writer.step(self, backups, is_last).await.inspect_err(|_| backups.make_room(self, writer.timeline()))?;
-        *kept = (!is_last).then_some(writer);
-        Ok(())
+        let is_last = is_stopping || status.leading.is_none();
+        let result = writer.step(self, lasting, votes, is_last).await;
+        *kept = (!is_last && !matches!(result, Ok(false))).then_some(writer);
+        result.map(drop)
+    }
+
+    /// Logs and counts the losses that are new. If they are `all`, those that are not among them have expired or are back.
+    pub(super) fn report_losses(&self, losses: Vec<String>, are_all: bool) {
+        let new: Vec<&String> =
+            self.health.read(|it| losses.iter().filter(|loss| !it.losses.contains(*loss)).collect());
+        self.metrics.gaps.inc_by(new.len().min(1) as u64);
+        for loss in new {
+            tracing::error!(target: "archive", destination = %self.target.destination, "the destination lacks changes that were archived: {loss}");
+        }
+        self.health.update(|it| {
+            it.losses.retain(|_| !are_all);
+            it.losses.extend(losses);
+        });
+    }
+
+    pub(super) fn report_deletion(&self, deleted: io::Result<usize>) {
+        match &deleted {
+            Ok(count) => self.metrics.deleted.inc_by(*count as u64),
+            Err(error) => {
+                self.metrics.failures.inc();
+                tracing::warn!(target: "archive", %error, "cannot delete expired files");
+            }
+        }
+        self.health.update(|it| it.expiry_error = deleted.err().map(|it| it.to_string()));
     }
 }

@@ -19,16 +19,29 @@ pub(crate) struct Change {
     /// The target of a downgrade to enable; empty cancels it.
     #[prost(string, optional, tag = "2")]
     downgrade: Option<String>,
+    /// The next value of [`meta::ARCHIVE`].
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    archive_record: Option<Bytes>,
 }
 
 impl Change {
     pub(crate) fn step(step: Step) -> Change {
-        Change { step: Some(step), downgrade: None }
+        Change { step: Some(step), ..Change::default() }
     }
 
     /// Enables a downgrade to `target`, or cancels the one that is enabled.
     pub(crate) fn downgrade_to(target: Option<String>) -> Change {
-        Change { step: None, downgrade: Some(target.unwrap_or_default()) }
+        Change { downgrade: Some(target.unwrap_or_default()), ..Change::default() }
+    }
+
+    /// Replaces the archive's record, if `record` has the next generation.
+    pub(crate) fn replace_archive_record(record: Bytes) -> Change {
+        Change { archive_record: Some(record), ..Change::default() }
+    }
+
+    /// The cluster version from which it may be in the log.
+    pub(crate) fn version_needed(&self) -> u32 {
+        if self.archive_record.is_some() { version::ARCHIVE_RECORD } else { version::OPERATIONS }
     }
 }
 
@@ -40,12 +53,28 @@ pub(crate) enum Answer {
 }
 
 pub(crate) fn apply(change: Change, members: &Members, batch: &mut Batch) -> Answer {
+    if let Some(record) = change.archive_record {
+        return set_archive_record(&record, members, batch);
+    }
     let accepted = members.change_roster(|roster| match (change.step, change.downgrade) {
         (Some(step), None) => decide(step, roster, batch),
         (None, Some(target)) => set_downgrade(target, roster, batch),
         _ => false,
     });
     if accepted { Answer::Accepted } else { Answer::Conflict }
+}
+
+/// A deposed leader's change may arrive after its successor's.
+fn set_archive_record(record: &[u8], members: &Members, batch: &mut Batch) -> Answer {
+    let generation = |record: &[u8]| record.first_chunk().map_or(0, |it| u64::from_be_bytes(*it));
+    if generation(record).checked_sub(1) != Some(generation(&members.archive_record())) {
+        return Answer::Conflict;
+    }
+    // A slice would keep its whole entry in memory.
+    let record = Bytes::copy_from_slice(record);
+    batch.put(Family::Meta, meta::ARCHIVE, record.clone());
+    members.set_archive_record(record);
+    Answer::Accepted
 }
 
 fn decide(step: Step, roster: &mut Roster, batch: &mut Batch) -> bool {

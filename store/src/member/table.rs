@@ -58,6 +58,8 @@ pub struct Members {
     cluster_version: Arc<AtomicU32>,
     /// 0 where the state records none.
     request_epoch: Arc<AtomicU64>,
+    /// Empty where the state records none.
+    archive_record: Arc<RwLock<Bytes>>,
 }
 
 impl Members {
@@ -95,6 +97,7 @@ impl Members {
             return Err(Error::Malformed { key });
         }
         let roster = load_roster(snapshot)?;
+        self.set_archive_record(snapshot.get(Family::Meta, meta::ARCHIVE)?.unwrap_or_default());
         *self.table.write().expect("no holder of the lock panics") = loaded;
         self.roster.send_replace(roster);
         Ok(())
@@ -194,6 +197,15 @@ impl Members {
 
     pub(crate) fn set_request_epoch(&self, epoch: u64) {
         self.request_epoch.store(epoch, Ordering::Release);
+    }
+
+    /// The value of [`meta::ARCHIVE`].
+    pub(crate) fn archive_record(&self) -> Bytes {
+        self.archive_record.read().expect("no holder of the lock panics").clone()
+    }
+
+    pub(super) fn set_archive_record(&self, record: Bytes) {
+        *self.archive_record.write().expect("no holder of the lock panics") = record;
     }
 }
 

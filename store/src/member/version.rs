@@ -19,5 +19,7 @@ pub(crate) const STAMPS: u32 = 6;
 pub(crate) const TRACKED_BATCHES: u32 = 7;
 /// From this version on, a member does not take the note of an idle lease for a checkpoint.
 pub(crate) const LEASE_NOTES: u32 = 7;
+/// From this version on, a member applies the archive's record, and reads packed segments and backups.
+pub(crate) const ARCHIVE_RECORD: u32 = 8;
 /// The version of this binary. From 5 on, a member reads states of format 3.
-pub(crate) const CURRENT: u32 = 7;
+pub(crate) const CURRENT: u32 = 8;

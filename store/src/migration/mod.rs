@@ -46,9 +46,18 @@ pub(crate) enum Error {
     #[error(transparent)]
     Engine(#[from] engine::Error),
     #[error("its history is damaged: {0}")]
-    History(#[from] mvcc::ImportError),
+    History(mvcc::ImportError),
+    /// Such as a full disk.
+    #[error(transparent)]
+    State(mvcc::Error),
     #[error("{0}")]
     Invalid(String),
+}
+
+impl From<mvcc::ImportError> for Error {
+    fn from(error: mvcc::ImportError) -> Error {
+        if let mvcc::ImportError::State(error) = error { Error::State(error) } else { Error::History(error) }
+    }
 }
 
 impl Error {

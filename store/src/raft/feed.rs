@@ -84,6 +84,11 @@ impl Feed {
         (count > 0 && self.replica.stamps() && self.leading().is_none()).then_some(newest.id)
     }
 
+    /// The clock of the stamps.
+    pub(crate) fn clock(&self) -> &crate::archive::Clock {
+        &self.replica.archiving.clock
+    }
+
     /// The term that this member leads.
     pub(crate) fn leading(&self) -> Option<u64> {
         *self.leadership.leading().borrow()

@@ -129,6 +129,7 @@ pub(crate) struct Extras {
     pub(crate) auth: Auth,
     /// `None` in a context that was made from [`Parts`] alone: it changes neither members nor users.
     pub(crate) node: Option<Handle>,
+    pub(crate) archive: Arc<crate::archive::Health>,
 }
 
 struct Shared {

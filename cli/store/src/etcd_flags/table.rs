@@ -259,6 +259,8 @@ const BACKUP: &[Flag] = &[
     f("backup-retention", Uint, "5", Full, "number of backups to retain"),
     f("archive-to", Text, "", Full, "directory or s3:// URL for backups and every change between them"),
     f("archive-interval", Duration, "5s", Full, "time between two uploads of changes; 0 archives only backups"),
+    f("archive-key-file", Text, "", Full, "file with age keys, public or secret, to which the archive is encrypted"),
+    f("archive-name", Text, "", Full, "name of the cluster in the archive; by default the names of its members"),
     f("archive-retention", Uint, "0", Full, "backup intervals that the archive retains; 0 means --backup-retention"),
 ];
 

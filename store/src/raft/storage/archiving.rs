@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::Replica;
 use crate::apply::stamp::Stamp;
-use crate::archive::Time;
+use crate::archive::{Clock, Time};
 use crate::member::version;
 
 /// Shared by the archive, the appender and the log's retention.
@@ -22,6 +22,7 @@ pub(crate) struct Archiving {
     /// The end of the newest segment that is known to have been uploaded, or 0.
     pub(crate) archived: AtomicU64,
     pub(crate) revision: AtomicI64,
+    pub(crate) clock: Clock,
 }
 
 impl Archiving {
@@ -46,7 +47,7 @@ impl Replica {
             return entry.clone();
         }
         Stamp {
-            time: Time::now(),
+            time: self.archiving.clock.corrected(Time::now()),
             archived: self.archiving.archived.load(Relaxed),
             revision: self.archiving.revision.load(Relaxed),
         }

@@ -33,6 +33,7 @@ pub(super) fn routes(ctx: Context) -> Router {
         .route(&format!("{PROMOTE_PATH}/{{id}}"), post(promote))
         .route(&format!("{UPGRADE_PATH}/{{id}}"), post(upgrade))
         .route(corruption::PATH, post(hash))
+        .route(crate::archive::WISHES_PATH, post(crate::archive::serve_wishes))
         .route_layer(middleware::from_fn_with_state(ctx.clone(), admit))
         .route(MEMBERS_PATH, get(list))
         .route_layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX))

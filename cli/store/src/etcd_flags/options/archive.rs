@@ -8,6 +8,8 @@ use fairlead_store::config::Invalid;
 
 use crate::etcd_flags::settings::Settings;
 
+const NAME_BYTES_MAX: usize = 253;
+
 pub(super) fn read(flags: &Settings, backup_retention: usize) -> Result<archive::Settings, Invalid> {
     let mut settings = archive::Settings::default();
     let destination = Some(flags.text("archive-to")).filter(|text| !text.is_empty()).map(Destination::open);
@@ -25,5 +27,15 @@ pub(super) fn read(flags: &Settings, backup_retention: usize) -> Result<archive:
         0 => backup_retention,
         count => usize::try_from(count).unwrap_or(usize::MAX),
     };
+    settings.name = Some(flags.text("archive-name").to_owned()).filter(|name| !name.is_empty());
+    if settings.name.as_ref().is_some_and(|name| name.len() > NAME_BYTES_MAX) {
+        let problem = format!("it has more than {NAME_BYTES_MAX} bytes");
+        return Err(Invalid::new("the name", problem, "production").at(flags.place("archive-name")));
+    }
+    let key_file = Some(flags.text("archive-key-file")).filter(|text| !text.is_empty());
+    let keys = key_file.map(|path| archive::Keys::read(path.as_ref())).transpose().map_err(|error| {
+        Invalid::new("the key", error.to_string(), "a file from age-keygen").at(flags.place("archive-key-file"))
+    })?;
+    settings.recipients = keys.unwrap_or_default().recipients().to_vec();
     Ok(settings)
 }

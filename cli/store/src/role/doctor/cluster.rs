@@ -5,7 +5,7 @@ use fairlead_store::config::{Config, Url};
 use futures::future::join_all;
 
 use super::report::{Check, Level};
-use super::{links, network, replicas, sampling};
+use super::{archive, links, network, replicas, sampling};
 use crate::etcd_flags::Connection;
 use crate::program;
 use crate::role::member::survey::{Surveyed, label, survey};
@@ -33,12 +33,14 @@ pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check
     .raise_if(all % 2 == 0, Level::Warn, "an odd number of voting members: one fewer tolerates as many failures");
     let members = join_all(survey.members.iter().map(|each| check_member(each, connection, config))).await;
     let (links, replicas) = tokio::join!(links::check(&survey, connection), replicas::check(&survey, connection));
+    let archive = archive::check(&survey, connection).await;
     let outsiders = survey.outsiders.iter().map(|(url, it)| {
         let finding = format!("not in this cluster: member {:x} of cluster {:x}", it.member_id, it.cluster_id);
         Check::new("cluster", url, finding)
             .raise(Level::Fail, "checking --endpoints; after a recovery, stopping the old cluster's members")
     });
-    std::iter::once(quorum).chain(outsiders).chain(members.into_iter().flatten()).chain(links).chain(replicas).collect()
+    let checks = std::iter::once(quorum).chain(outsiders).chain(members.into_iter().flatten());
+    checks.chain(links).chain(replicas).chain(archive).collect()
 }
 
 async fn check_member(each: &Surveyed, connection: &Connection, config: &Config) -> Vec<Check> {

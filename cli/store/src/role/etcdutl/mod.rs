@@ -62,9 +62,10 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
 
 fn execute(args: &Args, out: &mut impl Write) -> Result<()> {
     match &args.command {
-        Command::Snapshot(command) => command.execute(args.write_out, out),
+        Command::Snapshot(command) => command.execute(args.write_out, None, out),
         Command::Hashkv { file, rev } => {
-            let hashed = migration::hash_kv(file, *rev, Some(snapshot::report_progress));
+            let unpacked = snapshot::unpack(file)?;
+            let hashed = migration::hash_kv(unpacked.as_deref().unwrap_or(file), *rev, Some(snapshot::report_progress));
             let hashed = hashed.with_context(|| format!("cannot hash {}", file.display()))?;
             let columns = [
                 Column::new("HASH", "Hash", "hash", hashed.hash),

@@ -5,7 +5,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
-use fairlead_store::archive::{Change, Time};
+use fairlead_store::archive::{Change, Keys, Time};
 use serde_json::json;
 
 use super::Form;
@@ -18,7 +18,7 @@ pub(crate) struct Changes {
     /// Only keys that begin with this.
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: OsString,
-    /// Only changes from this time on, such as 2026-05-04T13:00:00Z. Less of the archive is read then.
+    /// Only changes from this time on, such as 2026-05-04T13:00:00Z or 10m. Less of the archive is read then.
     #[arg(long, value_name = "TIME")]
     since: Option<Time>,
     /// Only changes up to this time.
@@ -29,7 +29,7 @@ pub(crate) struct Changes {
     timeline: Option<String>,
 }
 
-pub(super) fn run(flags: &Changes, form: Form, out: &mut impl Write) -> Result<()> {
+pub(super) fn run(flags: &Changes, form: Form, keys: &Keys, out: &mut impl Write) -> Result<()> {
     ensure!(flags.until.is_none() || flags.since <= flags.until, "--since is after --until");
     let (mut scratch, mut out, mut is_empty) = (Scratch::new(None), BufWriter::new(out), true);
     let mut visit = |change: Change| {
@@ -40,7 +40,7 @@ pub(super) fn run(flags: &Changes, form: Form, out: &mut impl Write) -> Result<(
         writeln!(out, "{}", line(&change, form))
     };
     let timeline = flags.timeline.as_deref();
-    let warnings = match Source::open(&flags.source, &mut scratch)? {
+    let warnings = match Source::open(&flags.source, keys, &mut scratch)? {
         Source::File(path) => {
             let backup = source::backup(&path, timeline, false, scratch.path()?)?;
             ensure!(
@@ -49,9 +49,11 @@ pub(super) fn run(flags: &Changes, form: Form, out: &mut impl Write) -> Result<(
             );
             backup.changes(&mut visit).map(|()| Vec::new())
         }
-        Source::Directory(directory) => {
-            source::archive(&directory, timeline)?.changes((flags.since, flags.until), scratch.path()?, &mut visit)
-        }
+        Source::Directory(directory) => source::archive(&directory, timeline, keys)?.changes(
+            (flags.since, flags.until),
+            scratch.path()?,
+            &mut visit,
+        ),
     };
     match out.flush().and(warnings) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe && !is_empty => {}

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
+use fairlead_store::archive::Keys;
 use serde_json::json;
 
 use super::Form;
@@ -20,7 +21,7 @@ pub(crate) struct Extract {
     point: PointFlags,
 }
 
-pub(super) fn run(flags: &Extract, form: Form, out: &mut impl Write) -> Result<()> {
+pub(super) fn run(flags: &Extract, form: Form, keys: &Keys, out: &mut impl Write) -> Result<()> {
     let (path, shown) = (&flags.file, flags.file.display());
     ensure!(url(path).is_none() && path.as_os_str() != "-", "the snapshot to create must be a local file");
     ensure!(
@@ -28,13 +29,15 @@ pub(super) fn run(flags: &Extract, form: Form, out: &mut impl Write) -> Result<(
         "{shown} exists; choose another name"
     );
     let (mut partial, mut scratch) = (PartialFile::create(path)?, Scratch::new(Some(path)));
-    let source = Source::open(&flags.source, &mut scratch)?;
-    let extracted = source.extract(&flags.point, false, scratch.path()?, &mut partial.file)?;
+    let source = Source::open(&flags.source, keys, &mut scratch)?;
+    let extracted = source.extract(&flags.point, false, keys, scratch.path()?, &mut partial.file);
+    let extracted = extracted.map_err(|error| scratch.explain(error))?;
     partial.finish(path, false)?;
     let bump = extracted.bump();
     if form == Form::Json {
         let time = extracted.time.map(|time| time.to_string());
-        let json = json!({"revision": extracted.revision, "time": time, "timeline": extracted.timeline, "bump": bump});
+        let json = json!({"revision": extracted.revision, "time": time, "timeline": extracted.timeline, "bump": bump,
+            "point": extracted.point().map(|it| it.to_string()), "newestRevision": extracted.newest_revision});
         return Ok(writeln!(out, "{json}")?);
     }
     writeln!(out, "{shown} has {}", describe(&extracted))?;

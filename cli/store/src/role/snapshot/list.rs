@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use fairlead_destination::Destination;
-use fairlead_store::archive::Archive;
+use fairlead_store::archive::{self, Archive, Keys, TimelineInfo};
 use serde::Serialize;
 
 use super::Form;
@@ -22,6 +22,33 @@ struct Listing {
     ranges: Vec<Range>,
     /// Those that have not been read as snapshots.
     files: Vec<Unread>,
+    timelines: Vec<Timeline>,
+    /// What is lost or damaged.
+    problems: Vec<String>,
+    warnings: Vec<String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Timeline {
+    name: String,
+    cluster: Option<String>,
+    parent: Option<String>,
+    follows: Option<String>,
+    writer: Option<String>,
+    retained_backups: Option<u64>,
+    retained_seconds: Option<u64>,
+    recipients: Vec<String>,
+    #[serde(skip)]
+    summary: String,
+}
+
+impl From<TimelineInfo> for Timeline {
+    fn from(info: TimelineInfo) -> Timeline {
+        let (summary, (retained_backups, retained_seconds)) = (info.to_string(), info.retention.unzip());
+        let TimelineInfo { name, cluster, parent, follows, writer, recipients, .. } = info;
+        Timeline { name, cluster, parent, follows, writer, retained_backups, retained_seconds, recipients, summary }
+    }
 }
 
 #[derive(Default, Serialize)]
@@ -42,23 +69,24 @@ struct Unread {
     bytes: u64,
 }
 
-pub(super) fn run(flags: &List, form: Form, out: &mut impl Write) -> Result<()> {
+pub(super) fn run(flags: &List, form: Form, keys: &Keys, out: &mut impl Write) -> Result<()> {
     let mut scratch = Scratch::new(None);
-    let directory = match Source::open(&flags.source, &mut scratch)? {
+    let directory = match Source::open(&flags.source, keys, &mut scratch)? {
         Source::Directory(directory) => directory,
         Source::File(path) => {
             let range = range_of_file(&path, flags.source.display().to_string(), scratch.path()?)?;
-            return Listing { ranges: vec![range], files: Vec::new() }.print(form, out);
+            return Listing { ranges: vec![range], ..Listing::default() }.print(form, out);
         }
     };
     let mut listing = Listing::of(&Archive::open(directory.clone(), None)?, &directory);
+    source::warn(&listing.problems);
     for object in directory.list("", "")? {
         if let Some(local) = directory.local_path().filter(|_| object.name.ends_with(".db")) {
             match range_of_file(&local.join(&object.name), object.name.clone(), scratch.path()?) {
                 Ok(range) => listing.ranges.push(range),
                 Err(error) => source::warn(&[format!("{}: {error:#}", object.name.escape_debug())]),
             }
-        } else {
+        } else if object.name != "hold" || listing.timelines.is_empty() {
             listing.files.push(Unread { name: object.name, bytes: object.bytes });
         }
     }
@@ -67,10 +95,18 @@ pub(super) fn run(flags: &List, form: Form, out: &mut impl Write) -> Result<()> 
 }
 
 /// Reads every file of an archive, and prints what the intact ones can restore.
-pub(super) fn verify(directory: &Destination, scratch: &Path, form: Form, out: &mut impl Write) -> Result<()> {
-    let mut archive = source::archive(directory, None)?;
-    let problems = archive.verify(scratch)?;
-    Listing::of(&archive, directory).print(form, out)?;
+pub(super) fn verify(
+    mut archive: Archive,
+    directory: &Destination,
+    scratch: &Path,
+    form: Form,
+    out: &mut impl Write,
+) -> Result<()> {
+    let damage = archive.verify(scratch)?;
+    let mut listing = Listing::of(&archive, directory);
+    listing.problems.splice(..0, damage);
+    listing.print(form, out)?;
+    let problems = listing.problems;
     ensure!(problems.is_empty(), "the archive is damaged:\n  {}", problems.join("\n  "));
     Ok(())
 }
@@ -83,7 +119,10 @@ fn range_of_file(path: &Path, name: String, scratch: &Path) -> Result<Range> {
 impl Listing {
     /// Warns of what is missing.
     fn of(archive: &Archive, directory: &Destination) -> Listing {
-        source::warn(&archive.warnings());
+        let hold = archive::hold_reason(directory).ok().flatten().filter(|_| !archive.ranges().is_empty());
+        let hold = hold.map(|reason| format!("deletions are held ({reason}), so the archive grows"));
+        let warnings: Vec<String> = archive.warnings().into_iter().chain(hold).collect();
+        source::warn(&warnings);
         let root = directory.to_string();
         let ranges = archive.ranges().into_iter().map(|range| Range {
             timeline: Some(range.timeline),
@@ -94,7 +133,8 @@ impl Listing {
             last_time: Some(range.last.1.to_string()),
             backups: range.backups.iter().map(|path| format!("{}/{path}", root.trim_end_matches('/'))).collect(),
         });
-        Listing { ranges: ranges.collect(), files: Vec::new() }
+        let timelines = archive.timelines().into_iter().map(Timeline::from).collect();
+        Listing { ranges: ranges.collect(), files: Vec::new(), timelines, problems: archive.problems(), warnings }
     }
 
     fn print(&self, form: Form, out: &mut impl Write) -> Result<()> {
@@ -108,6 +148,15 @@ impl Listing {
                 write!(out, ", {first} to {last}")?;
             }
             writeln!(out)?;
+            let timeline = self.timelines.iter().find(|it| Some(&it.name) == range.timeline.as_ref());
+            if let Some(timeline) = timeline.filter(|it| !it.summary.is_empty()) {
+                writeln!(
+                    out,
+                    "  {}{}",
+                    timeline.summary,
+                    if timeline.recipients.is_empty() { "" } else { ", encrypted" }
+                )?;
+            }
             range.backups.iter().try_for_each(|backup| writeln!(out, "  backup {backup}"))?;
         }
         Ok(self

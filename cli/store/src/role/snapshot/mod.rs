@@ -1,9 +1,11 @@
-//! `fairlead snapshot`: what `etcdutl snapshot` does, for etcd's files and ours. Only `save` needs a member.
+//! `fairlead snapshot`: what `etcdutl snapshot` does, for etcd's files and ours. Only `save` and `drill` need a member.
 //!
 //! Source of flags and output: etcd `etcdutl/etcdutl/{snapshot_command,printer*}.go`.
 
 mod changes;
+mod drill;
 mod extract;
+mod hold;
 mod list;
 mod output;
 mod restore;
@@ -12,16 +14,22 @@ mod source;
 mod status;
 
 use std::io::Write;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+
+use fairlead_store::archive::{Keys, unpack_backup};
 
 pub(crate) use output::{Column, Form, print};
 
 /// Saves, verifies or restores a snapshot.
 #[derive(Debug, clap::Args)]
 pub struct Snapshot {
-    /// The output format of `status`; `ls`, `changes` and `extract` have simple and json.
+    /// The output format of `status`; `ls`, `changes`, `extract` and `drill` have simple and json.
     #[arg(short, long, global = true, value_enum, default_value_t = Form::Simple)]
     write_out: Form,
+    /// The file with the secret key of an encrypted archive [env: ETCD_ARCHIVE_KEY_FILE].
+    #[arg(long, global = true, value_name = "FILE")]
+    key_file: Option<PathBuf>,
     #[command(subcommand)]
     command: Command,
 }
@@ -41,27 +49,44 @@ pub(crate) enum Command {
     Changes(changes::Changes),
     /// Writes one point of an archive or a snapshot as a new snapshot file.
     Extract(extract::Extract),
+    /// Restores a running cluster's present revision from its archive into a temporary directory, and compares the hashes.
+    Drill(Box<drill::Drill>),
+    /// Stops the deletion of an archive's expired files, or lets it go on.
+    Hold(hold::Hold),
 }
 
 impl Command {
-    pub(crate) fn execute(&self, form: Form, out: &mut impl Write) -> anyhow::Result<()> {
+    pub(crate) fn execute(&self, form: Form, key_file: Option<&Path>, out: &mut impl Write) -> anyhow::Result<()> {
         super::store::allocator::limit_page_reclaim();
         #[cfg(feature = "failpoints")]
         fairlead_store::planted::from_environment()?;
+        let keys = || keys(key_file);
         match self {
             Command::Save(flags) => save::run(flags, out),
-            Command::Status(flags) => status::run(flags, form, out),
-            Command::Restore(flags) => restore::run(flags, out),
-            Command::Ls(flags) => list::run(flags, form, out),
-            Command::Changes(flags) => changes::run(flags, form, out),
-            Command::Extract(flags) => extract::run(flags, form, out),
+            Command::Status(flags) => status::run(flags, form, &keys()?, out),
+            Command::Restore(flags) => restore::run(flags, &keys()?, out),
+            Command::Ls(flags) => list::run(flags, form, &keys()?, out),
+            Command::Changes(flags) => changes::run(flags, form, &keys()?, out),
+            Command::Extract(flags) => extract::run(flags, form, &keys()?, out),
+            Command::Drill(flags) => drill::run(flags, form, &keys()?, out),
+            Command::Hold(flags) => hold::run(flags, out),
         }
     }
 }
 
+fn keys(file: Option<&Path>) -> std::io::Result<Keys> {
+    let variable = std::env::var_os("ETCD_ARCHIVE_KEY_FILE").filter(|it| !it.is_empty()).map(PathBuf::from);
+    file.or(variable.as_deref()).map_or_else(|| Ok(Keys::default()), Keys::read)
+}
+
+/// A temporary plain copy of a backup from an archive; `None` for any other path.
+pub(crate) fn unpack(path: &Path) -> std::io::Result<Option<tempfile::TempPath>> {
+    unpack_backup(path, &path.to_string_lossy(), &keys(None)?, &mut || Ok(std::env::temp_dir()))
+}
+
 /// Runs the role.
 pub(crate) fn run(snapshot: &Snapshot) -> ExitCode {
-    exit_code(snapshot.command.execute(snapshot.write_out, &mut std::io::stdout().lock()))
+    exit_code(snapshot.command.execute(snapshot.write_out, snapshot.key_file.as_deref(), &mut std::io::stdout().lock()))
 }
 
 /// Prints the error, if there is one.

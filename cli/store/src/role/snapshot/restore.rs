@@ -3,11 +3,12 @@
 //! Run it once for each member of the new cluster, from the same file and with the same `--initial-cluster`. Flags and
 //! defaults are etcdutl's. Does not: touch a data dir that is not empty without `--replace`.
 
+use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use fairlead_store::archive::{Extracted, Point};
+use fairlead_store::archive::{self, Extracted, Keys, NamedPoint, Point};
 use fairlead_store::config::{Config, InitialCluster, Invalid, Url};
 use fairlead_store::data_dir::initial_ids;
 use fairlead_store::recovery::{directory_flags, quoted};
@@ -54,6 +55,15 @@ pub(crate) struct Restore {
     /// With an archive or --to-revision, a safe bump is the default.
     #[arg(long, default_value_t = 0)]
     bump_revision: u64,
+    /// For `fairlead server`: use the default bump, also above this revision.
+    #[arg(long, hide = true, conflicts_with = "bump_revision")]
+    bump_above: Option<i64>,
+    /// For `fairlead server`: the data directory that the new one will replace.
+    #[arg(long, hide = true)]
+    old_data_dir: Option<PathBuf>,
+    /// For `fairlead server`: the point of an archive that the snapshot was extracted from.
+    #[arg(long, hide = true)]
+    parent: Option<NamedPoint>,
     /// Mark the bumped revision as compacted, so that watchers list again. Requires --bump-revision.
     #[arg(long, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true)]
     #[arg(default_value_t = false, default_missing_value = "true")]
@@ -80,7 +90,7 @@ fn urls(text: &str) -> Result<Urls, Invalid> {
 /// # Errors
 /// Where the file is not a sound snapshot, the flags contradict each other, or the data dir is not empty or cannot be filled;
 /// nothing is left behind then.
-pub(crate) fn run(flags: &Restore, out: &mut impl Write) -> Result<()> {
+pub(crate) fn run(flags: &Restore, keys: &Keys, out: &mut impl Write) -> Result<()> {
     ensure!(
         flags.mark_compacted == (flags.bump_revision > 0),
         "--mark-compacted is required if --bump-revision is above 0, and not allowed otherwise"
@@ -92,16 +102,37 @@ pub(crate) fn run(flags: &Restore, out: &mut impl Write) -> Result<()> {
     options.progress = Some(super::report_progress);
     let failed = || format!("cannot restore {}", flags.file.display());
     let mut scratch = Scratch::new(Some(&config.data_dir));
-    let (file, extracted) = match Source::open(&flags.file, &mut scratch)? {
-        Source::File(file) if flags.point.point() == Point::Newest && flags.point.timeline.is_none() => (file, None),
+    let ids = initial_ids(&config);
+    let (file, extracted) = match Source::open(&flags.file, keys, &mut scratch)? {
+        Source::File(file) if flags.point.point() == Point::Newest && flags.point.timeline.is_none() => {
+            if flags.bump_above.is_some() {
+                let revision = fairlead_store::backup::verify(&file).with_context(failed)?.header.revision;
+                options.bump_revision = bump(flags, revision, replaced_revision(flags, &config)?, ids.len());
+            }
+            (file, None)
+        }
         source => {
-            let (file, extracted) = extract(flags, &config, source, scratch.path()?).with_context(failed)?;
-            options.bump_revision = bump(flags, &extracted);
+            let replaced = replaced_revision(flags, &config).with_context(failed)?;
+            let (directory, point) = (scratch.path()?.to_owned(), &flags.point);
+            let file = directory.join("point.db");
+            let extracted =
+                source.extract(point, flags.skip_hash_check, keys, &directory, &mut File::create_new(&file)?);
+            let extracted = extracted.map_err(|error| scratch.explain(error)).with_context(failed)?;
+            if point.point() == Point::Newest {
+                warn_of_newer(flags, &config, replaced, &extracted)?;
+            }
+            options.bump_revision = bump(flags, extracted.revision, extracted.newest_revision.max(replaced), ids.len());
+            options.content_id = extracted.point().map(|it| it.digest());
             (file, Some(extracted))
         }
     };
     let summary = restore(flags, &file, &config, options).with_context(failed)?;
-    let ids = initial_ids(&config);
+    let point = extracted.as_ref().and_then(Extracted::point);
+    if let Some(Err(error)) =
+        point.as_ref().or(flags.parent.as_ref()).map(|it| archive::note_parent(&config.data_dir, it))
+    {
+        eprintln!("warning: the next timeline will not name its parent: {error}");
+    }
     for (_, id, urls) in &ids {
         super::log("added member", &json!({"added-peer-id": format!("{id:x}"), "added-peer-peer-urls": urls}));
     }
@@ -122,7 +153,9 @@ pub(crate) fn run(flags: &Restore, out: &mut impl Write) -> Result<()> {
     if let Some(extracted) = extracted {
         writeln!(out, "the data is {}", describe(&extracted))?;
         if ids.len() > 1 {
-            let same = same_point(flags.point.point(), &extracted);
+            let same = point.map_or(format!("--to-revision {}", extracted.revision), |it| {
+                format!("--to-point {}", quoted(&it.to_string()))
+            });
             writeln!(
                 out,
                 "restore the other members with:\n  {same} --bump-revision {} --mark-compacted",
@@ -158,44 +191,53 @@ fn config(flags: &Restore) -> Config {
     }
 }
 
-/// Writes a snapshot of the chosen point below `scratch`.
-fn extract(flags: &Restore, config: &Config, source: Source, scratch: &Path) -> Result<(PathBuf, Extracted)> {
-    // The restore checks this too, but only after a replay that may be long.
-    let mut replaced = None;
-    if flags.replace {
-        replaced = Location::new(&config.data_dir, config.wal_dir.as_deref()).open()?.flushed_revision();
+/// The revision of the data that is replaced, or 0. An earlier restore may have bumped it, and the source need not know.
+fn replaced_revision(flags: &Restore, config: &Config) -> Result<i64> {
+    let (directory, revision) = if flags.replace {
+        (&config.data_dir, Location::new(&config.data_dir, config.wal_dir.as_deref()).open()?.flushed_revision())
     } else {
+        // The restore checks this too, but only after a replay that may be long.
         ensure!(!config.data_dir.join("member").exists(), Error::Exists(config.data_dir.display().to_string()));
+        let Some(old) = flags.old_data_dir.as_ref().filter(|it| it.join("member").exists()) else { return Ok(0) };
+        (old, Location::new(old, None).open().ok().and_then(|it| it.flushed_revision()))
+    };
+    if revision.is_none() && directory.join("member").exists() {
+        eprintln!(
+            "warning: the revision in {} cannot be read, so the bump does not take it into account",
+            directory.display()
+        );
     }
-    let path = scratch.join("point.db");
-    let mut extracted =
-        source.extract(&flags.point, flags.skip_hash_check, scratch, &mut std::fs::File::create_new(&path)?)?;
-    // An earlier restore has bumped it, and the source need not know.
-    extracted.newest_revision = extracted.newest_revision.max(replaced.unwrap_or(0));
-    Ok((path, extracted))
+    Ok(revision.unwrap_or(0))
 }
 
-fn bump(flags: &Restore, extracted: &Extracted) -> u64 {
+/// The log shows the writes that a killed member has not flushed.
+fn warn_of_newer(flags: &Restore, config: &Config, replaced: i64, newest: &Extracted) -> Result<()> {
+    let location = Location::new(&config.data_dir, config.wal_dir.as_deref());
+    let entries = if flags.replace { location.open()?.last_index() } else { 0 };
+    let beyond = newest.position.map_or(0, |it| entries.saturating_sub(it.entry));
+    if replaced > newest.revision {
+        eprintln!("warning: the replaced member had revision {replaced}, and the source ends at {}", newest.revision);
+    } else if beyond > 0 {
+        eprintln!(
+            "warning: the replaced member's log has {beyond} entries beyond the source's end; any writes in them are not restored"
+        );
+    }
+    Ok(())
+}
+
+/// What to add to `revision`, when clients may have seen `known`.
+fn bump(flags: &Restore, revision: i64, known: i64, members: usize) -> u64 {
     if flags.bump_revision == 0 {
-        return extracted.bump();
+        let known = known.max(revision).max(flags.bump_above.unwrap_or(0));
+        return archive::bumped_revision(known, members).abs_diff(revision);
     }
     // It is no error: the other members may have been started already, and have begun their timeline.
-    if extracted.revision.saturating_add_unsigned(flags.bump_revision) <= extracted.newest_revision {
+    if revision.saturating_add_unsigned(flags.bump_revision) <= known {
         eprintln!(
-            "warning: revisions up to {} have existed, above the bumped one; restart any client that has seen them before this restore",
-            extracted.newest_revision
+            "warning: revisions up to {known} have existed, above the bumped one; restart any client that has seen them before this restore"
         );
     }
     flags.bump_revision
-}
-
-/// Flags that choose the same point, even if the archive grows.
-fn same_point(point: Point, extracted: &Extracted) -> String {
-    let timeline = extracted.timeline.as_ref().map(|name| format!("--timeline {} ", quoted(name))).unwrap_or_default();
-    match (point, extracted.time) {
-        (Point::Time(time), _) | (Point::Newest, Some(time)) => format!("{timeline}--to-time {time}"),
-        _ => format!("{timeline}--to-revision {}", extracted.revision),
-    }
 }
 
 fn restore(flags: &Restore, file: &Path, config: &Config, options: Options) -> Result<Summary> {

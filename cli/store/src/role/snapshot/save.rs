@@ -67,11 +67,16 @@ fn fetch_unnamed(flags: &Save) -> Result<File> {
     Ok(File::open(path)?)
 }
 
-fn fetch_to(flags: &Save, path: &Path) -> Result<()> {
-    let mut connection = flags.connection.settings()?;
+pub(super) fn connection(flags: &Flags) -> Result<Connection> {
+    let mut connection = flags.settings()?;
     if connection.endpoints.is_empty() {
         connection.endpoints.push(DEFAULT_ENDPOINT.to_owned());
     }
+    Ok(connection)
+}
+
+fn fetch_to(flags: &Save, path: &Path) -> Result<()> {
+    let connection = connection(&flags.connection)?;
     let limit = if flags.connection.has_command_timeout() { connection.request_timeout } else { TRANSFER_MAX };
     let runtime = runtime("snapshot")?;
     let url = runtime.block_on(choose(&connection))?;
@@ -111,7 +116,7 @@ impl PartialFile {
 }
 
 /// The endpoint that has applied the most.
-async fn choose(connection: &Connection) -> Result<String> {
+pub(super) async fn choose(connection: &Connection) -> Result<String> {
     let urls = connection.urls();
     let responses = join_all(urls.iter().map(|url| survey::status(connection, url))).await;
     let (mut found, mut failures) = (Vec::new(), Vec::new());

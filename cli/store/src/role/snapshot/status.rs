@@ -7,31 +7,40 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use anyhow::Result;
+use fairlead_store::archive::Keys;
 use fairlead_store::backup;
 use fairlead_store::migration::DatabaseStatus;
 use fairlead_store::snapshot_file::{Summary, VERSION};
 use serde_json::json;
 
 use super::output::{self, Column, Form};
-use super::source::{Scratch, Source};
+use super::source::{self, Scratch, Source};
 
 /// Flags.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Status {
     /// A snapshot or an archive: a path or an s3:// URL.
     file: PathBuf,
+    /// Verify only this timeline of an archive.
+    #[arg(long)]
+    timeline: Option<String>,
 }
 
 /// Prints the status of a snapshot file.
 ///
 /// # Errors
 /// Where the file is not a sound snapshot, or `out` fails.
-pub(crate) fn run(status: &Status, form: Form, out: &mut impl Write) -> Result<()> {
+pub(crate) fn run(status: &Status, form: Form, keys: &Keys, out: &mut impl Write) -> Result<()> {
     let mut scratch = Scratch::new(None);
-    let file = match Source::open(&status.file, &mut scratch)? {
+    let file = match Source::open(&status.file, keys, &mut scratch)? {
         Source::File(file) => file,
-        Source::Directory(directory) => return super::list::verify(&directory, scratch.path()?, form, out),
+        Source::Directory(directory) => {
+            let archive = source::archive(&directory, status.timeline.as_deref(), keys)?;
+            return super::list::verify(archive, &directory, scratch.path()?, form, out)
+                .map_err(|it| scratch.explain(it));
+        }
     };
+    anyhow::ensure!(status.timeline.is_none(), "--timeline needs an archive, and this is one snapshot");
     match backup::status(&file, Some(super::report_progress))? {
         backup::Status::Etcd(status) => Ok(output::print(&columns(status), form, out)?),
         backup::Status::Fairlead(summary) => print(&summary, form, out),
@@ -204,7 +213,8 @@ mod tests {
         let file = folder.path().join("x.snap");
         std::fs::write(&file, b"not a snapshot, whatever its name says").expect("written");
         let mut out = Vec::new();
-        let error = run(&Status { file }, Form::Simple, &mut out).expect_err("refused");
+        let error =
+            run(&Status { file, timeline: None }, Form::Simple, &Keys::default(), &mut out).expect_err("refused");
         assert!(error.to_string().contains("is not a Fairlead snapshot"), "{error}");
         assert!(out.is_empty());
     }

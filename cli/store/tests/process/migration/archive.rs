@@ -16,27 +16,27 @@ use super::served::served;
 use crate::flags::Seen;
 use crate::node::{Node, eventually};
 
-async fn snapshot(directory: &Path, args: &str) -> Result<String, String> {
+pub(super) async fn snapshot(directory: &Path, args: &str) -> Result<String, String> {
     etcdutl(&fairlead(), directory, &format!("snapshot {args}")).await
 }
 
-async fn ranges(archive: &Path) -> Vec<Value> {
+pub(super) async fn ranges(archive: &Path) -> Vec<Value> {
     let listed = snapshot(Path::new("/"), &format!("ls {} -w json", archive.display())).await;
     listed
         .map_or(Vec::new(), |json| serde_json::from_str::<Value>(&json).unwrap()["ranges"].as_array().unwrap().clone())
 }
 
-async fn put(client: &etcd::Client, key: &str) -> i64 {
+pub(super) async fn put(client: &etcd::Client, key: &str) -> i64 {
     client.put(kv::put(key.to_owned(), "value")).await.unwrap().header.unwrap().revision
 }
 
 /// Waits until the archive has `count` ranges, and the last reaches `revision`.
-async fn archived(archive: &Path, count: usize, revision: i64) {
+pub(super) async fn archived(archive: &Path, count: usize, revision: i64) {
     let is_there = |ranges: &[Value]| ranges.len() == count && ranges[count - 1]["lastRevision"] == revision;
     assert!(eventually(async || is_there(&ranges(archive).await)).await, "{revision}: {:#?}", ranges(archive).await);
 }
 
-async fn start(servers: &mut [Server], archive: &Path) {
+pub(super) async fn start(servers: &mut [Server], archive: &Path) {
     for server in &mut *servers {
         server.flags += &format!(" --archive-to={} --archive-interval=100ms", archive.display());
         server.spawn(&fairlead());
@@ -46,7 +46,7 @@ async fn start(servers: &mut [Server], archive: &Path) {
     }
 }
 
-async fn alone() -> (Server, PathBuf) {
+pub(super) async fn alone() -> (Server, PathBuf) {
     let mut server = Server::alone();
     let archive = server.path("archive");
     start(std::slice::from_mut(&mut server), &archive).await;
@@ -55,7 +55,7 @@ async fn alone() -> (Server, PathBuf) {
 }
 
 /// The files of one timeline.
-fn files(archive: &Path, range: &Value) -> BTreeMap<PathBuf, Vec<u8>> {
+pub(super) fn files(archive: &Path, range: &Value) -> BTreeMap<PathBuf, Vec<u8>> {
     let timeline = archive.join(range["timeline"].as_str().unwrap());
     let entries = ["backups", "changes"].into_iter().flat_map(|kind| fs::read_dir(timeline.join(kind)).unwrap());
     entries.map(|entry| entry.unwrap().path()).map(|path| (path.clone(), fs::read(path).unwrap())).collect()
@@ -244,8 +244,11 @@ async fn the_log_bridges_an_outage_up_to_its_limit_and_a_backup_closes_the_gap()
     }
     assert!(snapshot(&real, "extract . ../bridged.db --to-revision 3").await.is_ok());
     server.stop(Signal::KILL).await;
-    let is_named = |(path, content): (PathBuf, Vec<u8>)| {
-        content.len() >= 16 << 20 && path.to_str().unwrap().ends_with("-rev2.seg")
+    let is_named = |(path, _): (PathBuf, Vec<u8>)| {
+        let name = path.file_name().unwrap().to_str().unwrap();
+        let index = |at: usize| u64::from_str_radix(&name[at..at + 16], 16).unwrap();
+        // Each entry has a mebibyte.
+        name.ends_with("-rev2.seg") && index(0) - index(17) >= 16
     };
     assert!(files(&real, &ranges(&real).await[0]).into_iter().any(is_named), "a full segment names its revision");
 }
@@ -270,14 +273,23 @@ async fn a_lone_backup_restores_the_revisions_of_its_history() {
         let old = pb::RangeRequest { revision, ..kv::prefix("/") };
         let now = restored.client().range(kv::prefix("/")).await.unwrap();
         assert_eq!(now.kvs, server.client().range(old).await.unwrap().kvs);
-        assert!(now.header.unwrap().revision > last);
+        let bumped = now.header.unwrap().revision;
+        assert!(bumped > last);
         let revoked = now.kvs.last().unwrap().lease;
         assert_eq!(restored.client().lease_time_to_live(revoked, false).await.unwrap().granted_ttl, 60);
         restored.stop(Signal::KILL).await;
-        let again =
-            format!("restore {} --to-revision {revision} --replace --initial-cluster-token=again", file.display());
-        let printed = snapshot(&restored.path("."), &format!("{again} {}", restored.flags)).await.unwrap();
-        assert!(printed.contains("bumped the revision to 4000000000"), "{printed}");
+        // A lone member needs no trace of the first restore. Several go by the replaced data.
+        let again = format!("restore {} --to-revision {revision} {}", file.display(), restored.flags);
+        let several =
+            format!("--replace --initial-cluster-token=again --initial-cluster=a=http://a:1,m={}", restored.peer_url());
+        for flags in ["--data-dir=empty", &format!("{several} --name=m")] {
+            let printed = snapshot(&restored.path("."), &format!("{again} {flags}")).await.unwrap();
+            let new = printed.split_once("bumped the revision to ").unwrap().1.split(' ').next().unwrap();
+            assert!(
+                new.parse::<i64>().unwrap() > bumped && (flags.contains("empty") || new.ends_with("000000000")),
+                "{printed}"
+            );
+        }
     }
 }
 

@@ -6,8 +6,10 @@ mod directories;
 mod harness;
 mod served;
 mod snapshots;
+mod timelines;
 
 crate::flags::scenarios! {
     archive::backups_only => "archive-to archive-interval archive-retention";
     backups::scheduled_backups => "backup-dir backup-interval backup-retention";
+    timelines::encryption => "archive-key-file archive-name";
 }

@@ -1,0 +1,46 @@
+//! Checks the archive: each running member tries the destination, and the leader lists its newest files.
+
+use fairlead_store::archive::{REPORT_PATH, Report};
+use fairlead_store::config::Url;
+use futures::future::join_all;
+
+use super::report::{Check, Level};
+use super::sampling;
+use crate::etcd_flags::Connection;
+use crate::role::member::survey::Survey;
+
+/// A cluster without an archive gets no check, and neither do members that do not report, as etcd's.
+pub(super) async fn check(survey: &Survey, connection: &Connection) -> Vec<Check> {
+    let path = format!("{REPORT_PATH}?check");
+    let fetch = async |url: &str| {
+        let page = sampling::get(&Url::parse(url.trim_end_matches('/')).ok()?, &path, connection).await.ok()?;
+        serde_json::from_slice::<Report>(&page).ok().filter(|it| it.member != 0)
+    };
+    let urls = survey.members.iter().filter_map(|each| Some(each.status.as_ref().ok()?.0.as_str()));
+    let reports: Vec<Report> = join_all(urls.map(fetch).collect::<Vec<_>>()).await.into_iter().flatten().collect();
+    if reports.iter().all(|it| it.destination.is_none()) {
+        Vec::new()
+    } else {
+        reports.iter().flat_map(grade).collect()
+    }
+}
+
+fn grade(report: &Report) -> Vec<Check> {
+    let check = |finding: &str| Check::new("archive", &report.name, finding);
+    let Some(destination) = &report.destination else {
+        let finding =
+            if report.is_leading { "leads, and archives nothing" } else { "would archive nothing as the leader" };
+        return vec![check(finding).raise(Level::Fail, "giving every member the same --archive-to")];
+    };
+    let advice = "docs/point-in-time.md#when-the-destination-fails";
+    let problems = report.problems.iter().map(|it| check(it).raise(Level::Fail, advice));
+    let warnings = report.warnings.iter().map(|it| check(it).raise(Level::Warn, advice));
+    let summary = match (report.revision.zip(report.age_seconds), &report.timeline) {
+        (Some((revision, age)), Some(timeline)) => {
+            let form = if report.is_encrypted { "encrypted" } else { "not encrypted" };
+            format!("{destination} has revision {revision} of {timeline}, {age} s old and {form}")
+        }
+        _ => format!("reaches {destination}"),
+    };
+    report.problems.is_empty().then(|| check(&summary)).into_iter().chain(problems).chain(warnings).collect()
+}

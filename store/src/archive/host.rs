@@ -1,0 +1,215 @@
+//! What the archive's writer needs of the member that it runs on. Tests put a model of a cluster behind it.
+
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use tempfile::NamedTempFile;
+
+use super::agreement::{Vote, WISHES_PATH};
+use super::record::Owner;
+use super::{Clock, Time, restored};
+use crate::apply::{Answer, Proposal};
+use crate::data_dir::INCOMING_PREFIX;
+use crate::log::{self, Entry};
+use crate::raft::{Feed, History, Trace};
+use crate::rpc::Context;
+use crate::{member, simulated};
+
+/// How long a segment waits for proof that it is current, and a member for another's response.
+const RESPONSE_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Status {
+    /// The term that this member leads.
+    pub(super) leading: Option<u64>,
+    /// The term of the leader that this member hears from, or is.
+    pub(super) led: Option<u64>,
+    pub(super) cluster_version: u32,
+    /// Random at each founding and restore.
+    pub(super) epoch: Option<u64>,
+    pub(super) revision: i64,
+}
+
+#[tonic::async_trait]
+pub(super) trait Host: Send + Sync {
+    fn status(&self) -> Status;
+    /// This process, without a term.
+    fn owner(&self) -> Owner;
+    fn cluster_name(&self) -> String;
+    /// The point that the data directory was restored from.
+    fn restored_from(&self) -> Option<String>;
+
+    /// This machine's clock.
+    fn own_time(&self) -> Time;
+    fn clock(&self) -> &Clock;
+    fn now(&self) -> Time {
+        self.clock().corrected(self.own_time())
+    }
+
+    /// Whether the state has every write that was acknowledged before the call.
+    async fn has_quorum(&self) -> bool;
+    /// One for each other voter; `None` for one that does not respond.
+    async fn ask_voters(&self) -> Vec<Option<Vote>>;
+
+    /// The replicated record: its generation u64, then JSON. Empty if there is none.
+    fn record(&self) -> Bytes;
+    /// Replaces it, if its generation is the one before.
+    async fn propose(&self, record: Bytes) -> io::Result<()>;
+
+    /// The index after the last applied entry, and the revision there.
+    async fn position(&self) -> io::Result<(u64, i64)>;
+    /// At least one entry, or none if the log no longer has the first.
+    async fn read(&self, from: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>>;
+    fn history(&self) -> History;
+    /// The index of the membership, if `--force-new-cluster` has set it.
+    fn forced_at(&self) -> Option<u64>;
+    /// The end of the newest segment that any leader is known to have uploaded, or 0.
+    fn archived(&self) -> u64;
+    fn set_archived(&self, end: u64);
+    /// Lets the entries before `next` go.
+    fn keep_from(&self, next: u64);
+
+    /// Writes a backup into a temporary file, and returns it with its time. Blocks.
+    fn export(&self) -> io::Result<(NamedTempFile, Time)>;
+}
+
+pub(super) struct Running {
+    pub(super) ctx: Context,
+    pub(super) feed: Feed,
+    pub(super) data_dir: PathBuf,
+    pub(super) owner: Owner,
+}
+
+pub(super) fn owner(member: &str, data_dir: &std::path::Path) -> Owner {
+    let read = |path| std::fs::read_to_string(path).ok().map(|text| text.trim().to_owned());
+    let lock = data_dir.join("member/LOCK").metadata().ok();
+    let place = read("/proc/sys/kernel/random/boot_id").zip(lock);
+    Owner {
+        member: member.to_owned(),
+        host: read("/proc/sys/kernel/hostname").unwrap_or_default(),
+        term: 0,
+        process: simulated::number() as u32,
+        place: place.map(|(boot, lock)| format!("{boot}/{:x}/{:x}", lock.dev(), lock.ino())),
+    }
+}
+
+impl Running {
+    async fn ask(&self, voter: u64) -> Option<Vote> {
+        let (node, sent) = (self.ctx.extras().node.as_ref()?, self.own_time());
+        let response = node.post_to_peer(voter, WISHES_PATH, Vec::new(), RESPONSE_MAX).await.ok()?;
+        Vote::decode(&response, sent, self.own_time())
+    }
+}
+
+#[tonic::async_trait]
+impl Host for Running {
+    fn status(&self) -> Status {
+        let (raft, members) = (self.ctx.consensus.status(), &self.ctx.members);
+        Status {
+            leading: self.feed.leading(),
+            led: raft.leader.map(|_| raft.term),
+            cluster_version: members.cluster_version(),
+            epoch: members.request_epoch(),
+            revision: self.ctx.mvcc.revision(),
+        }
+    }
+
+    fn owner(&self) -> Owner {
+        self.owner.clone()
+    }
+
+    fn cluster_name(&self) -> String {
+        let mut names: Vec<String> = self.ctx.members.list().into_iter().map(|it| it.name).collect();
+        names.sort();
+        self.ctx.extras().options.archive.name.clone().unwrap_or_else(|| names.join(","))
+    }
+
+    fn restored_from(&self) -> Option<String> {
+        restored::parent(&self.data_dir)
+    }
+
+    fn own_time(&self) -> Time {
+        Time::now()
+    }
+
+    fn clock(&self) -> &Clock {
+        self.feed.clock()
+    }
+
+    async fn has_quorum(&self) -> bool {
+        tokio::time::timeout(RESPONSE_MAX, self.ctx.consensus.read_barrier()).await == Ok(Ok(()))
+    }
+
+    async fn ask_voters(&self) -> Vec<Option<Vote>> {
+        let own = self.ctx.consensus.status().member;
+        let others = self.ctx.members.list().into_iter().filter(|it| !it.is_learner && it.id != own);
+        join_all(others.map(|it| self.ask(it.id))).await
+    }
+
+    fn record(&self) -> Bytes {
+        self.ctx.members.archive_record()
+    }
+
+    async fn propose(&self, record: Bytes) -> io::Result<()> {
+        let node = self.ctx.extras().node.as_ref().ok_or_else(|| io::Error::other("this member has no Raft"))?;
+        let proposal = Proposal::Cluster(member::Change::replace_archive_record(record));
+        match node.submit(proposal, &Trace::default()).await.map(|reply| reply.answer) {
+            Ok(Answer::Cluster(member::Answer::Accepted)) => Ok(()),
+            Ok(_) => Err(io::Error::other("the timeline's record has changed meanwhile")),
+            Err(error) => Err(io::Error::other(format!("cannot agree on the timeline's record: {error}"))),
+        }
+    }
+
+    async fn position(&self) -> io::Result<(u64, i64)> {
+        let feed = self.feed.clone();
+        simulated::blocking(move || feed.position()).await?
+    }
+
+    async fn read(&self, from: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
+        let feed = self.feed.clone();
+        match simulated::blocking(move || feed.read(from, end, bytes_max)).await? {
+            Err(log::Error::Purged { .. }) => Ok(Vec::new()),
+            // The log ends before the state while a snapshot is installed.
+            entries => entries.map_err(io::Error::other),
+        }
+    }
+
+    fn history(&self) -> History {
+        self.feed.history()
+    }
+
+    fn forced_at(&self) -> Option<u64> {
+        self.feed.forced_at()
+    }
+
+    fn archived(&self) -> u64 {
+        self.feed.archived()
+    }
+
+    fn set_archived(&self, end: u64) {
+        self.feed.set_archived(end);
+    }
+
+    fn keep_from(&self, next: u64) {
+        self.feed.keep_from(next);
+    }
+
+    fn export(&self) -> io::Result<(NamedTempFile, Time)> {
+        if self.ctx.alarms.corrupt() {
+            return Err(io::Error::other("the CORRUPT alarm is active, and this backup would replace a good one"));
+        }
+        if !self.ctx.disk.can_spare(self.ctx.mvcc.sizes().in_use.unsigned_abs()) {
+            return Err(io::Error::other("the data's disk has no room for a copy of the database"));
+        }
+        let scratch = self.data_dir.join("member/snap");
+        std::fs::create_dir_all(&scratch)?;
+        let (file, path) = tempfile::Builder::new().prefix(INCOMING_PREFIX).tempfile_in(scratch)?.into_parts();
+        let export = self.ctx.snapshots.clone().begin_backup(Some(file));
+        let time = self.now();
+        Ok((NamedTempFile::from_parts(export()?, path), time))
+    }
+}

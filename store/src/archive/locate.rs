@@ -1,0 +1,215 @@
+//! Finds a time in a timeline. The log gives the order, and clocks only help to find a place in it.
+//!
+//! The times of the files, in the order of the log, form stretches in which the clock was steady. A time is clear if the clock
+//! has passed it once. Where the clock was set far back, one of the two stretches had a wrong clock: the one that lies in the
+//! future, or else the shorter one. All its times are doubtful.
+
+use std::time::Duration;
+
+use super::Time;
+use super::catalog::Timeline;
+use super::clock::{JUMP_MIN, SKEW_MAX};
+
+/// The entries from the first index to before the second, among which the clock has passed a time. There may be none.
+pub(super) type Span = (u64, u64);
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Located {
+    Outside,
+    Clear(Span),
+    /// With the candidates, in order.
+    Doubtful(Vec<Span>),
+}
+
+/// Each reading is the index of the next entry at a time. There is at least one.
+struct Stretch {
+    readings: Vec<(u64, Time)>,
+    first: Time,
+    last: Time,
+    is_suspect: bool,
+}
+
+impl Stretch {
+    fn length(&self) -> Duration {
+        self.last.since(self.first)
+    }
+
+    fn ends(&self) -> Span {
+        (self.readings[0].0, self.readings[self.readings.len() - 1].0)
+    }
+
+    fn span(&self, time: Time) -> Option<Span> {
+        if !(self.first..=self.last).contains(&time) {
+            return None;
+        }
+        let later = self.readings.iter().position(|it| it.1 > time).unwrap_or(self.readings.len());
+        Some((self.readings[later.max(1) - 1].0, self.readings[later.min(self.readings.len() - 1)].0))
+    }
+}
+
+pub(super) struct Stretches(Vec<Stretch>);
+
+impl Stretches {
+    pub(super) fn of(timeline: &Timeline, now: Time) -> Stretches {
+        let mut files: Vec<(u64, Time)> = timeline.parts().map(|it| (it.end, it.time)).collect();
+        files.sort_unstable();
+        let known = files.first().zip(files.last()).map_or(0..=0, |(first, last)| first.0..=last.0);
+        let breaks = timeline.record.iter().flat_map(|it| &it.breaks).filter(|it| known.contains(&it.index));
+        let (mut stretches, mut files) = (Stretches(Vec::new()), files.into_iter().peekable());
+        for jump in breaks {
+            // A file that ends in the break may have either clock.
+            while let Some(file) = files.next_if(|it| it.0 <= jump.index) {
+                if file.0 < jump.from {
+                    stretches.push(file, false);
+                }
+            }
+            stretches.push((jump.from, jump.before), false);
+            stretches.push((jump.index, jump.after), true);
+        }
+        files.for_each(|file| stretches.push(file, false));
+        for at in 1..stretches.0.len() {
+            stretches.blame(at, now);
+        }
+        stretches
+    }
+
+    /// If the clock was set far back before the stretch `at`, marks one side. A side has all stretches in a row that contradict
+    /// the other's nearest time, since the cluster may have been down while its clock was wrong.
+    fn blame(&mut self, at: usize, now: Time) {
+        let (before, after) = self.0.split_at_mut(at);
+        let (from, to) = (before[at - 1].last, after[0].first);
+        if from.since(to) <= JUMP_MIN {
+            return;
+        }
+        let first = before[..at - 1].iter().rposition(|it| it.first <= to).map_or(0, |it| it + 1);
+        let count = 1 + after[1..].iter().take_while(|it| it.last < from).count();
+        let (earlier, later) = (&mut before[first..], &mut after[..count]);
+        let badness = |side: &[Stretch]| {
+            let is_future = side.iter().any(|it| it.last.since(now) > JUMP_MIN);
+            (is_future, std::cmp::Reverse(side.iter().map(Stretch::length).sum::<Duration>()))
+        };
+        let wrong = if badness(earlier) > badness(later) { earlier } else { later };
+        wrong.iter_mut().for_each(|it| it.is_suspect = true);
+    }
+
+    fn push(&mut self, reading: (u64, Time), begins: bool) {
+        match self.0.last_mut().filter(|it| !begins && it.last.since(reading.1) <= SKEW_MAX) {
+            Some(stretch) => {
+                stretch.readings.push(reading);
+                stretch.last = stretch.last.max(reading.1);
+            }
+            None => {
+                self.0.push(Stretch { readings: vec![reading], first: reading.1, last: reading.1, is_suspect: false });
+            }
+        }
+    }
+
+    /// Each place where the clock was set back: its index, and the times before and after.
+    pub(super) fn steps_back(&self) -> impl Iterator<Item = (u64, Time, Time)> {
+        let back = self.0.windows(2).filter(|pair| pair[1].first < pair[0].last);
+        back.map(|pair| (pair[1].ends().0, pair[0].last, pair[1].first))
+    }
+
+    pub(super) fn locate(&self, time: Time) -> Located {
+        let passes: Vec<(&Stretch, Span)> = self.0.iter().filter_map(|it| Some((it, it.span(time)?))).collect();
+        let jumps: Vec<&[Stretch]> = self.0.windows(2).filter(|it| it[0].last < time && time < it[1].first).collect();
+        let has_suspect = |pair: &[Stretch]| pair.iter().any(|it| it.is_suspect);
+        let between = |pair: &[Stretch]| (pair[0].ends().1, pair[1].ends().0);
+        // No clock has shown a time within the jump, so the cluster was down or not archived.
+        let is_unseen = |pair: &[Stretch]| {
+            self.0.iter().all(|it| it.is_suspect || it.last <= pair[0].last || pair[1].first <= it.first)
+        };
+        // The jumps to and from a wrong clock pass over many times that they do not concern.
+        let trusted: Vec<&[Stretch]> = jumps.iter().copied().filter(|it| !has_suspect(it)).collect();
+        match (&passes[..], &trusted[..]) {
+            ([], _) if jumps.is_empty() => return Located::Outside,
+            ([(only, span)], []) if !only.is_suspect => return Located::Clear(*span),
+            ([], [pair]) if is_unseen(pair) => return Located::Clear(between(pair)),
+            _ => {}
+        }
+        let mut candidates: Vec<Span> =
+            passes.iter().map(|it| it.1).chain(jumps.iter().map(|it| between(it))).collect();
+        for (first, last) in jumps.iter().copied().flatten().filter(|it| it.is_suspect).map(Stretch::ends) {
+            candidates.extend([(first, first), (last, last)]);
+        }
+        candidates.sort_unstable();
+        candidates.dedup();
+        Located::Doubtful(candidates)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::catalog::tests::part;
+    use super::super::catalog::{Kind, Part};
+    use super::super::record::{Break, Record};
+    use super::*;
+
+    fn at(second: u64) -> Time {
+        Time(second * 1_000_000)
+    }
+
+    /// Each stretch has a segment of one entry for each of its seconds.
+    fn locate(stretches: &[(u64, u64)], has_record: bool, second: u64) -> Located {
+        let (mut timeline, mut record, mut end) = (Timeline::default(), Record::default(), 0);
+        for (number, &(first, last)) in stretches.iter().enumerate() {
+            if number > 0 {
+                record.add_break(Break {
+                    from: end,
+                    index: end,
+                    before: at(stretches[number - 1].1),
+                    after: at(first),
+                });
+            }
+            for second in first..=last {
+                timeline.insert(Part { time: at(second), ..part(Kind::Segment, end, end + 1) });
+                end += 1;
+            }
+        }
+        timeline.record = has_record.then_some(record);
+        Stretches::of(&timeline, at(2000)).locate(at(second))
+    }
+
+    #[test]
+    fn a_wrong_clock_makes_only_its_own_stretch_doubtful() {
+        for wrong in [(100, 104), (9000, 9004)] {
+            let locate = |second| locate(&[(1000, 1099), wrong, (1105, 1200)], true, second);
+            assert_eq!(locate(1098), Located::Clear((99, 100)));
+            assert_eq!(locate(1106), Located::Clear((107, 108)));
+            assert_eq!(locate(1102), Located::Doubtful(vec![(100, 100), (105, 105)]));
+            assert!(matches!(locate(wrong.0 + 1), Located::Doubtful(_)));
+        }
+    }
+
+    #[test]
+    fn a_stop_within_a_wrong_clock_s_stretch_spoils_no_other() {
+        for wrong in [100, 9000] {
+            let stretches = [(1000, 1099), (wrong, wrong + 2), (wrong + 20, wrong + 22), (1125, 1200)];
+            assert!([1050, 1150].iter().all(|it| matches!(locate(&stretches, true, *it), Located::Clear(_))));
+            assert!(matches!(locate(&stretches, true, 1110), Located::Doubtful(_)));
+        }
+    }
+
+    #[test]
+    fn a_time_that_occurred_twice_is_doubtful_with_and_without_a_record() {
+        for has_record in [false, true] {
+            let locate = |second| locate(&[(1000, 1099), (1095, 1110)], has_record, second);
+            assert_eq!(locate(1097), Located::Doubtful(vec![(98, 99), (103, 104)]));
+            assert!(matches!([locate(1090), locate(1105)], [Located::Clear(_), Located::Clear(_)]));
+            assert_eq!([locate(999), locate(1111)], [Located::Outside, Located::Outside]);
+        }
+        assert!(matches!(locate(&[(1000, 1099), (100, 104), (1105, 1200)], false, 1050), Located::Doubtful(_)));
+    }
+
+    #[test]
+    fn a_time_at_which_the_cluster_was_down_is_clear() {
+        assert_eq!(locate(&[(1000, 1009), (1500, 1509)], true, 1200), Located::Clear((10, 10)));
+        let with_wrong_clock = [(1000, 1009), (1500, 1509), (1300, 1301), (1512, 1520)];
+        assert_eq!(locate(&with_wrong_clock, true, 1200), Located::Clear((10, 10)));
+    }
+
+    #[test]
+    fn a_first_clock_that_lies_in_the_future_is_the_wrong_one() {
+        assert_eq!(locate(&[(9000, 9100), (1990, 1995)], true, 1992), Located::Clear((104, 105)));
+    }
+}

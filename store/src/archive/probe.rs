@@ -1,0 +1,66 @@
+//! Every member tries the destination, so that wrong settings show before it leads.
+
+use std::io;
+use std::time::Duration;
+
+use fairlead_destination::Destination;
+use tokio::time::Instant;
+
+use super::record::Published;
+use super::task::{Member, POLL, detached};
+use super::{ledger, retention};
+
+/// How often the destination is read, and how often while that fails or the timeline has no backup yet.
+const READ_EVERY: Duration = Duration::from_secs(60);
+const RETRY_EVERY: Duration = Duration::from_secs(5);
+
+/// How often a small file is written and deleted, unless that fails.
+const WRITE_EVERY: Duration = Duration::from_secs(10 * 60);
+
+/// Returns the warnings. Blocks.
+fn probe(destination: &Destination, timeline: Option<&str>, file: Option<&str>) -> io::Result<Vec<String>> {
+    let Some(timeline) = timeline else { return destination.directories().map(|_| Vec::new()) };
+    if Published::fetch_intact(destination, timeline)?.is_none() {
+        return Err(io::Error::other(format!(
+            "{destination} lacks the record of {timeline}: it was emptied or unmounted, or the members do not share it"
+        )));
+    }
+    let hold = retention::hold_reason(destination)?;
+    let mut warnings =
+        Vec::from_iter(hold.map(|reason| format!("deletions are held ({reason}), so the archive grows")));
+    if let Some(file) = file {
+        let path = format!("{timeline}/{file}");
+        destination.put(&path, "A member has tried the destination.\n".into())?;
+        warnings.extend(destination.delete(&[path]).err().map(|error| format!("nothing can expire: {error}")));
+    }
+    Ok(warnings)
+}
+
+pub(super) async fn run(member: &Member) {
+    let file = format!("probe-{:08x}", crc32c::crc32c(member.host.owner().member.as_bytes()));
+    let mut written = None::<Instant>;
+    loop {
+        let (check, record) = (member.health.wanted_check(), ledger::decode(&member.host.record()));
+        // The record is published before the first backup begins.
+        let timeline = record.as_ref().filter(|it| !it.backups.is_empty()).map(|it| it.timeline.clone());
+        let is_asked = member.health.read(|it| it.probed_check) < check;
+        let writes = timeline.is_some() && (is_asked || written.is_none_or(|at| at.elapsed() >= WRITE_EVERY));
+        let (destination, name, file) =
+            (member.target.destination.clone(), timeline.clone(), writes.then(|| file.clone()));
+        let result = detached(move || probe(&destination, name.as_deref(), file.as_deref())).await;
+        if writes {
+            written = result.as_ref().is_ok_and(Vec::is_empty).then(Instant::now);
+        }
+        let error = result.as_ref().err().map(ToString::to_string);
+        if let Some(error) = error.as_ref().filter(|_| member.health.read(|it| it.probe_error.is_none())) {
+            tracing::error!(target: "archive", error, "this member cannot use the archive's destination");
+        }
+        let next = Instant::now() + if error.is_none() && timeline.is_some() { READ_EVERY } else { RETRY_EVERY };
+        member.health.update(|it| {
+            (it.probe_error, it.probe_warnings, it.probed_check) = (error, result.unwrap_or_default(), check);
+        });
+        while Instant::now() < next && member.health.wanted_check() == check {
+            tokio::time::sleep(2 * POLL).await;
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! The archive's health as one member sees it, for `doctor`, the metrics and a server's Events.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use http::Uri;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::Time;
+use crate::rpc::Context;
+
+/// The page of the client port that has a member's [`Report`], as JSON. With the query `check`, the member looks at the
+/// destination first.
+pub const REPORT_PATH: &str = "/fairlead/archive";
+
+/// Requests need no login, so they cause a check at most so often.
+const CHECK_EVERY: Duration = Duration::from_secs(10);
+/// How long a request waits for its check.
+const CHECK_WAIT: Duration = Duration::from_secs(4);
+/// How long a leader may take for its first look at the archive, and for a timeline's first backup.
+const START_MAX: Duration = Duration::from_secs(30);
+const LOSSES_SHOWN: usize = 5;
+
+/// What a member knows about the archive.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct Report {
+    /// The member's id.
+    pub member: u64,
+    /// Its name.
+    pub name: String,
+    /// Whether it leads, and so writes the archive.
+    pub is_leading: bool,
+    /// Its `--archive-to`.
+    pub destination: Option<String>,
+    /// The timeline that its cluster writes.
+    pub timeline: Option<String>,
+    /// Whether changes are archived, and not only backups.
+    pub has_changes: bool,
+    /// Whether new files are encrypted.
+    pub is_encrypted: bool,
+    /// On the leader, the newest revision that can be restored.
+    pub revision: Option<i64>,
+    /// On the leader, the age of that point.
+    pub age_seconds: Option<u64>,
+    /// Why this member cannot use the destination, or the newest point cannot be restored.
+    pub problems: Vec<String>,
+    /// What else the operator should know.
+    pub warnings: Vec<String>,
+}
+
+/// The end of the newest backup's chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Newest {
+    pub(super) revision: i64,
+    pub(super) time: Time,
+    /// Whether all that was archived is in it.
+    pub(super) is_whole: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Findings {
+    /// All but the lists and the newest point.
+    pub(super) report: Report,
+    pub(super) timeline: Option<String>,
+    pub(super) leading_since: Option<Instant>,
+    /// `None` until the leader has looked, and then `Some(None)` if there is no backup.
+    pub(super) newest: Option<Option<Newest>>,
+    pub(super) losses: BTreeSet<String>,
+    pub(super) write_error: Option<String>,
+    pub(super) backup_error: Option<String>,
+    pub(super) expiry_error: Option<String>,
+    pub(super) probe_error: Option<String>,
+    pub(super) probe_warnings: Vec<String>,
+    pub(super) vote_warnings: Vec<String>,
+    /// The checks that were asked for, when the last one was, and those that the probe and the leader have done.
+    wanted_check: u64,
+    asked: Option<Instant>,
+    pub(super) probed_check: u64,
+    pub(super) listed_check: u64,
+}
+
+impl Findings {
+    /// The newest point should be younger than `age_max`.
+    pub(super) fn assess(&self, now: Time, age_max: Duration) -> Report {
+        let mut report = Report { timeline: self.timeline.clone(), ..self.report.clone() };
+        let said = |start: &str, error: &Option<String>| error.as_ref().map(|error| format!("{start}: {error}"));
+        report.problems = Vec::from_iter(said("this member cannot use the destination", &self.probe_error));
+        report.warnings = [&self.probe_warnings[..], &self.vote_warnings].concat();
+        report.is_leading = self.leading_since.is_some();
+        let Some(since) = self.leading_since else { return report };
+        let newest = self.newest.flatten();
+        let age = newest.map(|it| now.distance(it.time));
+        (report.revision, report.age_seconds) = (newest.map(|it| it.revision), age.map(|it| it.as_secs()));
+        let is_late = since.elapsed() >= START_MAX;
+        let is_starting = !is_late && self.losses.is_empty() && self.backup_error.is_none();
+        match newest {
+            None if is_starting => report.warnings.push("the leader is starting to archive".to_owned()),
+            None if self.newest.is_none() => report.problems.push("the leader has not listed the archive".to_owned()),
+            None => report.problems.push("nothing can be restored, because there is no backup".to_owned()),
+            Some(Newest { is_whole: false, revision, .. }) => {
+                report.problems.push(format!("the changes after revision {revision} cannot be restored"));
+            }
+            Some(_) => report.problems.extend(
+                age.filter(|age| is_late && *age > age_max)
+                    .map(|it| format!("the newest point is {} s old", it.as_secs())),
+            ),
+        }
+        report.problems.extend(said("cannot archive", &self.write_error));
+        report.problems.extend(said("cannot archive a backup", &self.backup_error));
+        report.warnings.extend(said("cannot delete expired files", &self.expiry_error));
+        report.warnings.extend(self.losses.iter().take(LOSSES_SHOWN).cloned());
+        report
+    }
+}
+
+/// Shared by the archive's task and the page.
+#[derive(Debug, Default)]
+pub(crate) struct Health {
+    findings: watch::Sender<Findings>,
+    /// The last assessment, with the checks that it includes.
+    assessed: watch::Sender<(Report, u64)>,
+}
+
+impl Health {
+    pub(super) fn update(&self, change: impl FnOnce(&mut Findings)) {
+        self.findings.send_modify(change);
+    }
+
+    pub(super) fn read<T>(&self, read: impl FnOnce(&Findings) -> T) -> T {
+        read(&self.findings.borrow())
+    }
+
+    pub(super) fn wanted_check(&self) -> u64 {
+        self.read(|it| it.wanted_check)
+    }
+
+    pub(super) fn assess(&self, now: Time, age_max: Duration) -> Report {
+        let (report, done) = self.read(|it| {
+            let is_listing = it.leading_since.is_some() && it.write_error.is_none();
+            (it.assess(now, age_max), if is_listing { it.listed_check.min(it.probed_check) } else { it.probed_check })
+        });
+        self.assessed.send_replace((report.clone(), done));
+        report
+    }
+
+    pub(super) async fn check(&self) {
+        self.update(|it| {
+            if it.asked.is_none_or(|at| at.elapsed() >= CHECK_EVERY) {
+                (it.wanted_check, it.asked) = (it.wanted_check + 1, Some(Instant::now()));
+            }
+        });
+        let (wanted, mut assessed) = (self.wanted_check(), self.assessed.subscribe());
+        if tokio::time::timeout(CHECK_WAIT, assessed.wait_for(|it| it.1 >= wanted)).await.is_err() {
+            tracing::debug!(target: "archive", "the destination is too slow for a check");
+        }
+    }
+}
+
+pub(crate) async fn serve_report(State(ctx): State<Context>, uri: Uri) -> Json<Report> {
+    let (health, destination) = (&ctx.extras().archive, &ctx.extras().options.archive.destination);
+    let is_checked = uri.query() == Some("check") && destination.is_some();
+    if is_checked {
+        health.check().await;
+    }
+    let ((mut report, done), status) = (health.assessed.borrow().clone(), ctx.consensus.status());
+    if is_checked && done < health.wanted_check() && report.problems.is_empty() {
+        report.warnings.push(format!("the destination has not responded within {} s", CHECK_WAIT.as_secs()));
+    }
+    if let Some(record) = super::ledger::decode(&ctx.members.archive_record()).filter(|_| destination.is_some()) {
+        (report.is_encrypted, report.timeline) = (!record.recipients.is_empty(), Some(record.timeline));
+    }
+    report.member = status.member;
+    report.name = ctx.members.get(status.member).map(|it| it.name).unwrap_or_default();
+    report.destination = destination.as_ref().map(ToString::to_string);
+    report.is_leading |= destination.is_none() && status.leader == Some(status.member);
+    Json(report)
+}

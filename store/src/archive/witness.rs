@@ -1,0 +1,86 @@
+//! Follows the times in the log and on the leader's clock, and finds where they jump.
+
+use tokio::time::Instant;
+
+use super::Time;
+use super::clock::{JUMP_MIN, SKEW_MAX};
+use super::record::Break;
+
+#[derive(Clone, Copy, Debug)]
+struct Reading {
+    /// The index of the first entry after it.
+    next: u64,
+    time: Time,
+    term: u64,
+    /// Whether it is from the clock, and not from an entry.
+    is_tick: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Witness {
+    /// The highest since the last jump.
+    last: Option<Reading>,
+    ticked: Option<Instant>,
+}
+
+impl Witness {
+    /// Continues after a segment with this end and time, which was written in `term`.
+    pub(super) fn after(next: u64, time: Time, term: u64) -> Witness {
+        Witness { last: Some(Reading { next, time, term, is_tick: true }), ticked: None }
+    }
+
+    /// Takes the time of the entry at `index`.
+    pub(super) fn entry(&mut self, index: u64, term: u64, time: Time) -> Option<Break> {
+        self.read(index, Reading { next: index + 1, time, term, is_tick: false })
+    }
+
+    /// Takes the leader's time, when all entries before `index` have been taken.
+    pub(super) fn tick(&mut self, index: u64, term: u64, time: Time) -> Option<Break> {
+        let found = self.read(index, Reading { next: index, time, term, is_tick: true });
+        self.ticked = Some(Instant::now());
+        found
+    }
+
+    fn read(&mut self, index: u64, new: Reading) -> Option<Break> {
+        let last = self.last.replace(new)?;
+        let is_same_term = last.term == new.term;
+        // On a slow disk, an entry is applied long after it was stamped.
+        let is_late_entry = is_same_term && last.is_tick && !new.is_tick;
+        let is_back = last.time.since(new.time) > if is_late_entry { JUMP_MIN } else { SKEW_MAX };
+        // Between two entries of a backlog, the leader may simply have been idle.
+        let unseen = match self.ticked {
+            _ if last.is_tick || new.is_tick || !is_same_term => Some(JUMP_MIN),
+            ticked => ticked.map(|at| at.elapsed() + JUMP_MIN),
+        };
+        if is_back || unseen.is_some_and(|limit| new.time.since(last.time) > limit) {
+            return Some(Break { from: last.next.min(index), index, before: last.time, after: new.time });
+        }
+        if new.time < last.time {
+            self.last = Some(Reading { next: new.next, ..last });
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(second: u64) -> Time {
+        Time(second * 1_000_000)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn jumps_are_found_and_slow_entries_and_idle_backlogs_are_none() {
+        let mut witness = Witness::after(5, at(100), 1);
+        assert_eq!(witness.entry(5, 1, at(95)), None, "stamped before the segment, and applied after it");
+        assert_eq!(witness.entry(6, 1, at(101)), None);
+        assert_eq!(witness.entry(7, 1, at(500)), None, "a backlog");
+        assert_eq!(witness.entry(9, 2, at(497)), Some(Break { from: 8, index: 9, before: at(500), after: at(497) }));
+        assert_eq!(witness.tick(10, 2, at(498)), None);
+        assert_eq!(witness.entry(10, 2, at(498)), None);
+        assert_eq!(witness.entry(11, 2, at(900)), Some(Break { from: 11, index: 11, before: at(498), after: at(900) }));
+        assert_eq!(witness.tick(12, 2, at(499)), Some(Break { from: 12, index: 12, before: at(900), after: at(499) }));
+        assert_eq!(witness.entry(13, 3, at(520)), Some(Break { from: 12, index: 13, before: at(499), after: at(520) }));
+    }
+}

@@ -1,0 +1,194 @@
+//! One leader's work on the archive. [`segments`] uploads the log, and [`upkeep`] keeps the record and the files in line.
+
+mod segments;
+mod upkeep;
+
+use std::io;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tokio::time::Instant;
+
+use super::Time;
+use super::agreement::Votes;
+use super::backups::Backups;
+use super::catalog::{Kind, Part, Timeline};
+use super::ledger::{self, Ledger};
+use super::record::Record;
+use super::report::Newest;
+use super::resume::{self, Found, Past};
+use super::retention::Swept;
+use super::task::Member;
+use super::witness::Witness;
+use crate::log::Entry;
+
+/// A writer that was paused for so long checks the timeline first: its machine may have been reverted to a snapshot.
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// Without a published record, only a new listing shows what others have written.
+const UNGUARDED_MAX: Duration = Duration::from_secs(60);
+
+/// What a process keeps from one term to the next.
+pub(super) struct Lasting {
+    pub(super) ledger: Ledger,
+    /// The first term in which this process has heard from a leader.
+    pub(super) first_led: Option<u64>,
+    backups: Backups,
+}
+
+impl Lasting {
+    pub(super) fn new() -> Lasting {
+        Lasting { ledger: Ledger::new(), first_led: None, backups: Backups::default() }
+    }
+}
+
+pub(super) struct Writer {
+    term: u64,
+    /// Whether the record is in Raft and at the destination, and files are packed.
+    is_replicated: bool,
+    /// Without the segments before its newest backup.
+    timeline: Timeline,
+    /// The last segment; or, at a beginning and after a gap, an empty one that is not in the archive.
+    head: Part,
+    /// The record's `end` and `revision`, which advance with each segment.
+    archived: (u64, i64),
+    /// The entries after `head`, and their bytes.
+    pending: Vec<Entry>,
+    pending_bytes: usize,
+    /// It has taken the times of the first `witnessed` pending entries.
+    witness: Witness,
+    witnessed: usize,
+    /// When this writer began its last upload of a segment.
+    uploaded: Option<Instant>,
+    /// The uploads that the published record may be from: the last that succeeded, and the last that was tried.
+    uploads: [Option<u32>; 2],
+    /// The generation and the end that were last published.
+    published: Option<(u64, u64)>,
+    /// When the published record, the hold, the newest files and all files were last read.
+    guarded: Option<Instant>,
+    held: Option<Instant>,
+    listed: Instant,
+    swept: Option<Instant>,
+    sweep: Option<BoxFuture<'static, io::Result<Swept>>>,
+    stepped: Time,
+}
+
+fn nothing_before((end, revision): (u64, i64), time: Time) -> Part {
+    Part { first: end, end, time, revision, kind: Kind::Segment, bytes: 0 }
+}
+
+impl Writer {
+    pub(super) async fn resume(member: &Member, term: u64, lasting: &mut Lasting, votes: &Votes) -> io::Result<Writer> {
+        let (host, is_replicated) = (&*member.host, ledger::is_replicated(&*member.host));
+        let past = Past { ledger: &mut lasting.ledger, first_led: lasting.first_led };
+        let Found { timeline, head, published } = resume::take_over(member, term, past, votes).await?;
+        let witness =
+            head.as_ref().map(|(part, header)| Witness::after(part.end, part.time, header.history.applied.term));
+        let (record, now) = (lasting.ledger.present(), Instant::now());
+        let head = head.map_or_else(|| nothing_before((record.end, record.revision), host.now()), |(part, _)| part);
+        host.keep_from(head.end);
+        let mut writer = Writer {
+            term,
+            is_replicated,
+            timeline,
+            head,
+            archived: (record.end, record.revision),
+            pending: Vec::new(),
+            pending_bytes: 0,
+            witness: witness.unwrap_or_default(),
+            witnessed: 0,
+            uploaded: None,
+            uploads: [published.map(|it| it.upload), None],
+            published: None,
+            guarded: Some(now),
+            held: None,
+            listed: now,
+            swept: None,
+            sweep: None,
+            stepped: host.now(),
+        };
+        member.health.update(|it| it.timeline = Some(record.timeline));
+        writer.take_listing(member, &mut lasting.ledger).await?;
+        Ok(writer)
+    }
+
+    /// Whether it may go on. `term` is the one that the member leads.
+    pub(super) fn is_current(&self, member: &Member, term: Option<u64>) -> bool {
+        let is_fresh = || self.listed.elapsed() < UNGUARDED_MAX && !self.was_paused(member);
+        term.is_none_or(|term| term == self.term)
+            && self.is_replicated == ledger::is_replicated(&*member.host)
+            && (self.is_replicated || is_fresh())
+    }
+
+    fn was_paused(&self, member: &Member) -> bool {
+        member.host.now().distance(self.stepped) >= PAUSE_MAX
+    }
+
+    /// The record with what only the writer knows.
+    fn record(&self, ledger: &Ledger) -> Record {
+        Record { end: self.archived.0, revision: self.archived.1, ..ledger.present() }
+    }
+
+    /// Does what is due. With `is_last`, nothing waits for its interval, and nothing begins. Returns `false` if another process
+    /// has written to the timeline.
+    pub(super) async fn step(
+        &mut self,
+        member: &Member,
+        lasting: &mut Lasting,
+        votes: &Votes,
+        is_last: bool,
+    ) -> io::Result<bool> {
+        let Lasting { ledger, backups, .. } = lasting;
+        if !self.guard(member, ledger, is_last).await? {
+            return Ok(false);
+        }
+        self.stepped = member.host.now();
+        if !is_last {
+            // Before any upload, because a full destination gets room only from expiry.
+            self.keep_up(member, ledger, backups, votes).await?;
+            self.report(member);
+        }
+        let (uploaded, has_changes) = (self.uploaded, !member.interval.is_zero());
+        if has_changes {
+            let is_due = is_last || self.uploaded.is_none_or(|at| at.elapsed() >= member.interval);
+            while !self.upload_changes(member, ledger, is_due).await? && is_last {}
+        }
+        self.publish(member, ledger, is_last, None).await?;
+        // With segments only after an upload, so that no backup is prepared for a destination that is down.
+        if !is_last && (!has_changes || self.uploaded != uploaded) {
+            self.back_up(member, ledger, backups, has_changes).await?;
+        }
+        self.report(member);
+        Ok(true)
+    }
+
+    async fn back_up(
+        &mut self,
+        member: &Member,
+        ledger: &mut Ledger,
+        backups: &mut Backups,
+        has_changes: bool,
+    ) -> io::Result<()> {
+        let (record, end) = (self.record(ledger), has_changes.then_some(self.head.end));
+        end.inspect(|end| backups.report_gap(member, &self.timeline, *end));
+        if backups.is_due(member, &self.timeline, &record, end) && member.host.has_quorum().await {
+            if !has_changes {
+                let marker = nothing_before((member.host.position().await?.0, 0), member.host.now());
+                self.upload(member, ledger, marker, false).await?;
+            }
+            backups.begin(member, &self.timeline.name, self.is_replicated.then_some(record.recipients));
+        }
+        Ok(())
+    }
+
+    fn report(&self, member: &Member) {
+        let newest = self.timeline.backups.last().map(|backup| {
+            let chain = self.timeline.chain(backup);
+            // The head has the present clock's time, also if an earlier file has a wrong one.
+            let time = if chain.end == self.head.end && !self.head.is_marker() { self.head.time } else { chain.time };
+            Newest { revision: chain.revision, time, is_whole: chain.end >= self.archived.0 }
+        });
+        member.metrics.show(newest);
+        member.health.update(|it| it.newest = Some(newest));
+    }
+}

@@ -1,0 +1,176 @@
+//! Collects applied log entries, and uploads them as segments. No segment has entries from both sides of a jump of the clock.
+
+use std::io;
+
+use tokio::time::Instant;
+
+use super::super::catalog::Part;
+use super::super::clock::SKEW_MAX;
+use super::super::ledger::Ledger;
+use super::super::record::Break;
+use super::super::segment::{FULL_BYTES, Segment, entry_bytes};
+use super::super::task::{Member, detached};
+use super::{Writer, nothing_before};
+use crate::apply::VERSION;
+use crate::apply::stamp::Stamp;
+use crate::planted::{self, NamedBug};
+use crate::raft;
+
+/// So many bytes do not wait for the interval.
+const EARLY_BYTES: usize = 4 << 20;
+
+/// The upload of a smaller segment is repeated soon if it hangs.
+const SMALL_BYTES: usize = 256 << 10;
+
+impl Writer {
+    /// Uploads a segment if it `is_due` or large enough. Returns `false` if entries were left for the next one.
+    pub(super) async fn upload_changes(
+        &mut self,
+        member: &Member,
+        ledger: &mut Ledger,
+        is_due: bool,
+    ) -> io::Result<bool> {
+        let (host, began) = (&*member.host, member.host.now());
+        let is_current = is_due && host.has_quorum().await;
+        let (applied, revision) = host.position().await?;
+        if !self.read_log(member, applied).await? && self.pending.is_empty() {
+            self.head = nothing_before((applied, revision), host.now());
+        }
+        let mut witness = self.witness;
+        if let Some(jump) = self.next_jump(member, applied, &mut witness) {
+            if self.witnessed > 0 {
+                self.upload_entries(member, ledger, self.witnessed, None).await?;
+            }
+            self.record_break(member, ledger, jump).await?;
+            // An entry at the jump is taken again, which changes nothing.
+            self.witness = witness;
+            return Ok(false);
+        }
+        let is_exact = self.head.end + self.pending.len() as u64 == applied;
+        if is_exact && !is_current && self.pending_bytes < if is_due { 1 } else { EARLY_BYTES } {
+            return Ok(true);
+        }
+        let exact = is_exact.then_some((revision, is_current.then_some(began)));
+        self.upload_entries(member, ledger, self.pending.len(), exact).await?;
+        Ok(is_exact)
+    }
+
+    /// Fills `pending` with the entries before `applied`. Returns `false` if the log no longer has the next one.
+    async fn read_log(&mut self, member: &Member, applied: u64) -> io::Result<bool> {
+        loop {
+            let next = self.head.end + self.pending.len() as u64;
+            if next >= applied || self.pending_bytes >= FULL_BYTES {
+                return Ok(true);
+            }
+            let entries = member.host.read(next, applied, FULL_BYTES - self.pending_bytes).await?;
+            if entries.is_empty() {
+                return Ok(false);
+            }
+            self.pending_bytes += entries.iter().map(entry_bytes).sum::<usize>();
+            self.pending.extend(entries);
+        }
+    }
+
+    /// Shows the witness all times up to the next jump. `after` gets its state behind that jump.
+    fn next_jump(&mut self, member: &Member, applied: u64, after: &mut super::Witness) -> Option<Break> {
+        while let Some(entry) = self.pending.get(self.witnessed) {
+            let jump = Stamp::of(&entry.payload).and_then(|it| after.entry(entry.id.index, entry.id.term, it.time));
+            if jump.is_some() {
+                return jump;
+            }
+            (self.witness, self.witnessed) = (*after, self.witnessed + 1);
+        }
+        if self.head.end + self.pending.len() as u64 == applied && member.host.status().leading == Some(self.term) {
+            let jump = after.tick(applied, self.term, member.host.now());
+            if jump.is_some() {
+                return jump;
+            }
+            self.witness = *after;
+        }
+        None
+    }
+
+    async fn record_break(&mut self, member: &Member, ledger: &mut Ledger, jump: Break) -> io::Result<()> {
+        let mut record = self.record(ledger);
+        // An earlier leader may have recorded it, and not uploaded the segment.
+        if !record.breaks.iter().any(|it| it.index == jump.index && it.after.distance(jump.after) <= SKEW_MAX) {
+            record.add_break(jump);
+            ledger.store(&*member.host, record).await?;
+            if jump.after < jump.before {
+                tracing::warn!(target: "archive", from = %jump.before, to = %jump.after, "the leaders' clock went back; a restore may not find these times");
+            }
+        }
+        self.head.time = jump.after;
+        Ok(())
+    }
+
+    /// Uploads the first `count` pending entries. If they end at the state, `exact` has its revision, and a time at which no
+    /// other write had been acknowledged, if there is one.
+    async fn upload_entries(
+        &mut self,
+        member: &Member,
+        ledger: &mut Ledger,
+        count: usize,
+        exact: Option<(i64, Option<super::Time>)>,
+    ) -> io::Result<()> {
+        let commands = self.pending[..count].iter().filter(|entry| entry.payload.first() == Some(&VERSION));
+        let stamps: Vec<Option<Stamp>> = commands.map(|entry| Stamp::of(&entry.payload)).collect();
+        let newest = stamps.iter().map(|stamp| stamp.map_or_else(|| member.host.now(), |it| it.time)).max();
+        let time = newest.max(exact.and_then(|it| it.1)).unwrap_or(self.head.time);
+        let at_least = || stamps.iter().flatten().map(|it| it.revision).fold(self.head.revision, i64::max);
+        let (first, revision) = (self.head.end, exact.map_or_else(at_least, |it| it.0));
+        if first > self.archived.0 {
+            let mut record = self.record(ledger);
+            record.add_gap(self.archived.0, first);
+            record.end = first;
+            ledger.store(&*member.host, record).await?;
+            self.archived.0 = first;
+        }
+        let part = Part { first, end: first + count as u64, time, revision: revision.max(1), ..self.head };
+        self.upload(member, ledger, part, exact.is_some()).await?;
+        self.pending_bytes -= self.pending.drain(..count).map(|it| entry_bytes(&it)).sum::<usize>();
+        self.witnessed -= count;
+        self.archived = self.archived.max((part.end, revision));
+        member.host.set_archived(part.end);
+        Ok(())
+    }
+
+    /// After a failure the file may exist all the same. The next one then overlaps it.
+    pub(super) async fn upload(
+        &mut self,
+        member: &Member,
+        ledger: &Ledger,
+        part: Part,
+        is_exact: bool,
+    ) -> io::Result<()> {
+        let entries = self.pending[..(part.end - part.first) as usize].to_vec();
+        let mut segment = Segment { is_exact, history: member.host.history(), entries };
+        if self.uploaded.is_none() && planted::is(NamedBug::ArchiveSkipsEntry) {
+            segment.entries.iter_mut().take(8).for_each(|entry| entry.payload = raft::seed::blank_entry());
+        }
+        let (began, recipients) = (Instant::now(), self.is_replicated.then(|| ledger.present().recipients));
+        let is_replaced = |it: &&Part| it.is_empty() && it.end == part.first;
+        let replaced: Vec<Part> = self.timeline.segments.iter().filter(is_replaced).copied().collect();
+        let (target, timeline, old) = (member.target.clone(), self.timeline.name.clone(), replaced.clone());
+        let upload = detached(move || {
+            let (part, bytes) = segment.encode(&timeline, part, recipients.as_deref())?;
+            let path = part.path(&timeline);
+            target.require_room(part.bytes)?;
+            match bytes.len() {
+                ..SMALL_BYTES => target.quickly(&|destination| destination.put(&path, bytes.clone()))?,
+                _ => target.destination.put(&path, bytes)?,
+            }
+            let old: Vec<String> = old.iter().filter(|it| **it != part).map(|it| it.path(&timeline)).collect();
+            // A bucket may forbid deletions. The probe reports that.
+            if !old.is_empty() {
+                target.quickly(&|destination| destination.delete(&old)).ok();
+            }
+            Ok(part)
+        });
+        self.head = upload.await?;
+        self.uploaded = Some(began);
+        replaced.iter().for_each(|part| self.timeline.remove(part));
+        self.timeline.insert(self.head);
+        Ok(())
+    }
+}

@@ -1,0 +1,180 @@
+//! Keeps a timeline's record and its files in line: publishes the record, notices other writers and losses, and expires files.
+
+use std::io;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use tokio::time::Instant;
+
+use super::super::agreement::Votes;
+use super::super::backups::Backups;
+use super::super::catalog::Timeline;
+use super::super::ledger::Ledger;
+use super::super::owner::CHECK_MAX;
+use super::super::record::Published;
+use super::super::task::{Member, detached};
+use super::super::{audit, retention};
+use super::Writer;
+use crate::planted::{self, NamedBug};
+use crate::simulated;
+
+/// How often the files from the newest backup on are listed, the running time is saved, and a failed deletion is repeated.
+const RELIST: Duration = Duration::from_secs(10 * 60);
+
+/// How often all files are listed.
+const SWEEP: Duration = Duration::from_secs(60 * 60);
+
+impl Writer {
+    /// Reads the published record if that is due. Returns `false` if another process has replaced it.
+    pub(super) async fn guard(&mut self, member: &Member, ledger: &mut Ledger, is_last: bool) -> io::Result<bool> {
+        let every = Some(member.interval).filter(|it| !it.is_zero()).map_or(CHECK_MAX, |it| it.min(CHECK_MAX));
+        let is_recent = self.guarded.is_some_and(|at| at.elapsed() < every) && !self.was_paused(member);
+        if !self.is_replicated || (is_recent && !is_last) {
+            return Ok(true);
+        }
+        let (name, began) = (self.timeline.name.clone(), Instant::now());
+        self.guarded = None;
+        match member.quickly(move |destination| Published::fetch_intact(destination, &name)).await? {
+            None if self.uploads[0].is_none() || planted::is(NamedBug::ArchiveTrustsItself) => {}
+            None => {
+                tracing::warn!(target: "archive", timeline = self.timeline.name, "the timeline's record is missing or damaged; listing its files");
+                self.relist(member, ledger).await?;
+                (self.published, self.swept) = (None, None);
+            }
+            Some(Published { claim: Some(claim), record, .. })
+                if record.writer.process == member.host.owner().process =>
+            {
+                // The claim is older than this proof, so it is not that of this cluster's next leader.
+                if is_last || !member.host.has_quorum().await || member.host.status().leading != Some(self.term) {
+                    return Ok(false);
+                }
+                self.publish(member, ledger, false, Some(claim)).await?;
+                tracing::warn!(target: "archive", timeline = self.timeline.name, "a copy of this cluster has asked for its timeline, and will begin another");
+            }
+            Some(published) if self.uploads.contains(&Some(published.upload)) => {}
+            Some(_) => return Ok(false),
+        }
+        self.guarded = Some(began);
+        Ok(true)
+    }
+
+    /// Uploads the record if it has changed, or has something to tell.
+    pub(super) async fn publish(
+        &mut self,
+        member: &Member,
+        ledger: &Ledger,
+        is_released: bool,
+        rejected: Option<u32>,
+    ) -> io::Result<()> {
+        let state = ledger.agreed().map(|it| (it.generation, self.archived.0));
+        if !self.is_replicated || (state == self.published && !is_released && rejected.is_none()) {
+            return Ok(());
+        }
+        let (record, upload) = (self.record(ledger), simulated::number() as u32);
+        // The next leader has taken over.
+        if record.writer.term != self.term {
+            return Ok(());
+        }
+        let published = Published { record, upload, is_released, rejected, ..Published::default() };
+        self.uploads[1] = Some(upload);
+        member.quickly(move |destination| published.put(destination)).await?;
+        (self.uploads, self.published) = ([Some(upload), None], state);
+        Ok(())
+    }
+
+    pub(super) async fn keep_up(
+        &mut self,
+        member: &Member,
+        ledger: &mut Ledger,
+        backups: &mut Backups,
+        votes: &Votes,
+    ) -> io::Result<()> {
+        if let Some(backup) = backups.collect(member, &self.timeline.name) {
+            self.timeline.insert(backup);
+            self.timeline.segments.retain(|it| it.end >= backup.end.min(self.head.end));
+        }
+        let (before, check) = (self.record(ledger), member.health.wanted_check());
+        let mut record = before.clone();
+        if let Some(backup) =
+            self.timeline.backups.last().filter(|it| record.backups.last().map(|it| it.end) < Some(it.end))
+        {
+            record.add_backup(backup.end, backup.revision);
+            (record.backed_up, record.backup_recipients) = (record.running, backups.recipients);
+        }
+        record.adopt(votes);
+        if !record.recipients.is_empty() && !self.is_replicated {
+            return Err(io::Error::other("encryption begins once every member runs this version; upgrade the others"));
+        }
+        let saved = ledger.agreed().map_or(record.running, |it| it.running);
+        if record != before || record.running.abs_diff(saved) >= 1000 * RELIST.as_secs() {
+            ledger.store(&*member.host, record.clone()).await?;
+        }
+        if record.retention != before.retention {
+            tracing::warn!(target: "archive", before = ?before.retention, now = ?record.retention, "a majority of the voters has changed the retention");
+        }
+        if self.listed.elapsed() >= RELIST || member.health.read(|it| it.listed_check) < check {
+            self.relist(member, ledger).await?;
+            self.report(member);
+            member.health.update(|it| it.listed_check = check);
+        }
+        if self.is_replicated { self.expire(member, ledger).await } else { Ok(()) }
+    }
+
+    async fn relist(&mut self, member: &Member, ledger: &mut Ledger) -> io::Result<()> {
+        let (destination, name) = (member.target.destination.clone(), self.timeline.name.clone());
+        let listed = detached(move || Timeline::list_recent(&destination, name)).await?;
+        if !planted::is(NamedBug::ArchiveTrustsItself) {
+            self.timeline = listed;
+        }
+        self.listed = Instant::now();
+        self.take_listing(member, ledger).await
+    }
+
+    /// Reports what `self.timeline` lacks, and records the backups that an earlier leader or release has not.
+    pub(super) async fn take_listing(&mut self, member: &Member, ledger: &mut Ledger) -> io::Result<()> {
+        let mut record = self.record(ledger);
+        let listed_from = self.timeline.backups.last().map_or(0, |it| it.end);
+        member.report_losses(audit::losses(&self.timeline, &record, listed_from), false);
+        let known = record.backups.last().copied();
+        self.timeline.backups.iter().for_each(|it| record.add_backup(it.end, it.revision));
+        let Some(newest) = self.timeline.backups.last().filter(|_| record.backups.last().copied() != known) else {
+            return Ok(());
+        };
+        // A wrong clock can only make the next backup early.
+        record.backed_up = record.running.saturating_sub(member.host.now().distance(newest.time).as_millis() as i64);
+        ledger.store(&*member.host, record).await
+    }
+
+    async fn expire(&mut self, member: &Member, ledger: &mut Ledger) -> io::Result<()> {
+        if let Some(sweep) = &mut self.sweep {
+            let Some(result) = sweep.now_or_never() else { return Ok(()) };
+            self.sweep = None;
+            let deleted = result.and_then(|swept| {
+                member.report_losses(swept.losses, true);
+                swept.deleted
+            });
+            member.report_deletion(deleted);
+        }
+        let mut record = self.record(ledger);
+        let is_hold_known = self.held.is_some_and(|at| at.elapsed() < CHECK_MAX);
+        if let Some(index) = retention::kept_from(&record, &self.timeline.backups).filter(|_| !is_hold_known) {
+            if member.quickly(retention::hold_reason).await?.is_some() {
+                self.held = Some(Instant::now());
+            } else {
+                record.keep_from(index);
+                ledger.store(&*member.host, record).await?;
+                self.timeline.backups.retain(|it| it.end >= index);
+                // A full destination rejects it. It is then published after the deletion.
+                self.publish(member, ledger, false, None).await.ok();
+                self.swept = None;
+            }
+        }
+        let every = if member.health.read(|it| it.expiry_error.is_some()) { RELIST } else { SWEEP };
+        if self.swept.is_none_or(|at| at.elapsed() >= every) {
+            let (destination, record) = (member.target.destination.clone(), self.record(ledger));
+            self.swept = Some(Instant::now());
+            self.sweep = Some(detached(move || retention::sweep(&destination, &record)).boxed());
+        }
+        Ok(())
+    }
+}
