@@ -82,15 +82,13 @@ impl Endpoints {
             .expect("there is at least one end-point")
     }
 
-    /// Returns once `endpoint` has been unresponsive for `grace` while another member responded. A request or stream that is
-    /// waiting for it should then be given up.
+    /// Returns once `endpoint` has been unresponsive for `grace` while another member responded in time. A request or stream
+    /// that is waiting for it should then be given up.
     pub(crate) async fn abandoned(&self, endpoint: &Endpoint, grace: Duration) {
         if self.all.len() == 1 {
             return std::future::pending().await;
         }
-        let is_bypassed = || {
-            endpoint.health() >= Health::Unresponsive && self.iter().any(|other| other.health() < Health::Unresponsive)
-        };
+        let is_bypassed = || endpoint.health() >= Health::Unresponsive && self.iter().any(Endpoint::is_prompt);
         let mut changes = self.changes.subscribe();
         loop {
             changes.wait_for(|()| is_bypassed()).await.expect("the sender is ours");

@@ -1,6 +1,6 @@
 //! One member of the cluster, and what requests and probes have shown of its health.
 
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -38,6 +38,8 @@ pub(crate) struct Endpoint {
     pub(crate) bulk: Arrival,
     /// A [`Health`].
     health: AtomicU8,
+    /// Whether the last probe got no response in time.
+    is_slow: AtomicBool,
     last_response: Mutex<Instant>,
     /// Runs from a failure until the next response.
     stall: Stall,
@@ -51,8 +53,8 @@ pub(crate) struct Endpoint {
 impl Endpoint {
     pub(super) fn new(name: String, channel: Channel, changes: watch::Sender<()>) -> Self {
         let (health, last_response) = (AtomicU8::new(Health::Serving as u8), Mutex::new(Instant::now()));
-        let (bulk, cluster, failure, stall) = Default::default();
-        Endpoint { name, channel, bulk, health, last_response, stall, cluster, failure, changes }
+        let (bulk, cluster, failure, stall, is_slow) = Default::default();
+        Endpoint { name, channel, bulk, health, is_slow, last_response, stall, cluster, failure, changes }
     }
 
     pub(super) fn health(&self) -> Health {
@@ -65,6 +67,19 @@ impl Endpoint {
         if self.health.swap(health as u8, Ordering::AcqRel) != health as u8 {
             self.changes.send_replace(());
         }
+    }
+
+    /// Records whether a probe has timed out.
+    pub(super) fn set_slow(&self, is_slow: bool) {
+        if self.is_slow.swap(is_slow, Ordering::AcqRel) != is_slow {
+            self.changes.send_replace(());
+        }
+    }
+
+    /// Whether it is worth giving up a request to an unresponsive member for this one. If all are slow, each in turn looks
+    /// better than the others, and moving would only make every request begin again.
+    pub(super) fn is_prompt(&self) -> bool {
+        self.health() < Health::Unresponsive && !self.is_slow.load(Ordering::Acquire)
     }
 
     /// Records that a request or a stream has failed. Only a probe makes the member [`Health::Serving`] again.

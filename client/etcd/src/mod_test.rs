@@ -254,6 +254,19 @@ async fn a_call_tries_another_member_before_the_same_one_again() {
     assert!((0..2).all(|_| endpoints.next_after(&[tried]).name != tried.name));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_request_leaves_a_slow_member_only_for_one_that_is_not_slow() {
+    let cluster = Cluster::of(&[Member::Answers, Member::Answers]);
+    let endpoints = &cluster.client.endpoints;
+    let all: Vec<_> = endpoints.iter().collect();
+    all[0].set_health(health::Health::Unresponsive);
+    for is_slow in [true, false] {
+        all[1].set_slow(is_slow);
+        let left = tokio::time::timeout(Duration::from_secs(1), endpoints.abandoned(all[0], Duration::ZERO)).await;
+        assert_eq!(left.is_err(), is_slow);
+    }
+}
+
 #[tokio::test]
 async fn a_connection_that_only_fails_is_replaced() {
     // A load balancer, whose first connection leads to a member without a leader.

@@ -49,6 +49,7 @@ pub(super) async fn run(endpoint: Arc<Endpoint>, check: Option<Arc<ClusterCheck>
             endpoint.set_health(Health::Failing);
             found = probe(&endpoint, Read::Linearizable).await.min(Health::Failing);
         }
+        endpoint.set_slow(found == Health::Unresponsive);
         if found == Health::Unresponsive && (endpoint.last_response() > started || endpoint.bulk.is_recent()) {
             // Slow, but it has responded to other requests meanwhile.
             found = endpoint.health().min(Health::Failing);

@@ -311,14 +311,15 @@ fn every_restore_of_an_operator_s_history_is_right_or_rightly_refused() {
 
 #[test]
 fn the_histories_find_each_planted_bug() {
-    for (bug, sign) in [
-        (NamedBug::BumpOvertakesClock, "the revision went back"),
-        (NamedBug::ArchiveTrustsItself, "was not reported"),
-        (NamedBug::TimeOrdersFiles, "the cluster had revision"),
-        (NamedBug::CopyContinuesTimeline, "was restored as"),
+    // Each search begins at a seed that is known to find its bug.
+    for (bug, first, sign) in [
+        (NamedBug::BumpOvertakesClock, 11, "the revision went back"),
+        (NamedBug::ArchiveTrustsItself, 1, "was not reported"),
+        (NamedBug::TimeOrdersFiles, 0, "the cluster had revision"),
+        (NamedBug::CopyContinuesTimeline, 8, "was restored as"),
     ] {
         let finds = |seed: &u64| history(*seed, Some(bug)).is_err_and(|error| error.contains(sign));
-        let seed = (0..40).find(finds);
+        let seed = (first..first + 40).find(finds);
         println!("{bug:?}: found by seed {seed:?}");
         assert!(seed.is_some(), "{bug:?}");
     }
