@@ -81,11 +81,11 @@ impl Stretches {
         if from.since(to) <= JUMP_MIN {
             return;
         }
-        let first = before[..at - 1].iter().rposition(|it| it.first <= to).map_or(0, |it| it + 1);
+        let first = before[..at - 1].iter().rposition(|it| it.is_suspect || it.first <= to).map_or(0, |it| it + 1);
         let count = 1 + after[1..].iter().take_while(|it| it.last < from).count();
         let (earlier, later) = (&mut before[first..], &mut after[..count]);
         let badness = |side: &[Stretch]| {
-            let is_future = side.iter().any(|it| it.last.since(now) > JUMP_MIN);
+            let is_future = side.iter().all(|it| it.last.since(now) > JUMP_MIN);
             (is_future, std::cmp::Reverse(side.iter().map(Stretch::length).sum::<Duration>()))
         };
         let wrong = if badness(earlier) > badness(later) { earlier } else { later };
@@ -115,9 +115,12 @@ impl Stretches {
         let jumps: Vec<&[Stretch]> = self.0.windows(2).filter(|it| it[0].last < time && time < it[1].first).collect();
         let has_suspect = |pair: &[Stretch]| pair.iter().any(|it| it.is_suspect);
         let between = |pair: &[Stretch]| (pair[0].ends().1, pair[1].ends().0);
-        // No clock has shown a time within the jump, so the cluster was down or not archived.
+        // No right clock has shown a time within the jump, so the cluster was down or not archived.
         let is_unseen = |pair: &[Stretch]| {
-            self.0.iter().all(|it| it.is_suspect || it.last <= pair[0].last || pair[1].first <= it.first)
+            let (from, to) = (pair[0].last, pair[1].first);
+            self.0
+                .iter()
+                .all(|it| it.last <= from || to <= it.first || (it.is_suspect && from < it.first && it.last < to))
         };
         // The jumps to and from a wrong clock pass over many times that they do not concern.
         let trusted: Vec<&[Stretch]> = jumps.iter().copied().filter(|it| !has_suspect(it)).collect();
@@ -188,6 +191,13 @@ mod tests {
             assert!([1050, 1150].iter().all(|it| matches!(locate(&stretches, true, *it), Located::Clear(_))));
             assert!(matches!(locate(&stretches, true, 1110), Located::Doubtful(_)));
         }
+    }
+
+    #[test]
+    fn an_earlier_wrong_clock_does_not_count_against_the_right_one() {
+        let stretches = [(900, 1000), (9000, 9005), (1006, 1030), (991, 995), (1008, 1010), (1051, 1100)];
+        assert!(matches!(locate(&stretches, true, 1040), Located::Doubtful(_)));
+        assert!(matches!(locate(&stretches, true, 1020), Located::Clear(_)));
     }
 
     #[test]
