@@ -326,6 +326,7 @@ const ROOMS: &[(&str, &[&str])] = &[
         &[
             "http/",
             "proto/",
+            "apiserver/storage/src/storage/etcd/slow_test.rs",
             "store/src/raft/",
             "store/src/rpc/",
             "store/src/http/",

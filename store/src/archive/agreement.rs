@@ -2,15 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use axum::Json;
-use axum::extract::State;
 use serde::{Deserialize, Serialize};
 
 use super::Time;
 use super::clock::{SKEW_MAX, majority_offset};
 use super::record::Retention;
 use crate::Options;
-use crate::rpc::Context;
 
 /// The path of the peer port that has a member's [`Wishes`] and its time.
 pub(crate) const WISHES_PATH: &str = "/members/archive";
@@ -36,14 +33,15 @@ impl Wishes {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Response {
+struct Response {
     wishes: Wishes,
     /// In microseconds since 1970.
     time: u64,
 }
 
-pub(crate) async fn serve_wishes(State(ctx): State<Context>) -> Json<Response> {
-    Json(Response { wishes: Wishes::of(&ctx.extras().options), time: Time::now().0 })
+/// The response of [`WISHES_PATH`].
+pub(crate) fn wishes(options: &Options) -> impl Serialize + use<> {
+    Response { wishes: Wishes::of(options), time: Time::now().0 }
 }
 
 #[derive(Clone, Debug)]

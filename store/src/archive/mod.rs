@@ -45,7 +45,7 @@ use std::time::Duration;
 
 use fairlead_destination::Destination;
 
-pub(crate) use agreement::{WISHES_PATH, serve_wishes};
+pub(crate) use agreement::{WISHES_PATH, wishes};
 pub use bump::bumped_revision;
 pub use choose::TimelineInfo;
 pub(crate) use clock::Clock;
@@ -55,7 +55,7 @@ pub use point::{Change, Extracted, NamedPoint, Point, Position, Range, Time};
 pub use reader::{Archive, ReadOptions};
 #[cfg(any(test, fuzzing))]
 pub(crate) use replay::fuzz;
-pub(crate) use report::{Health, serve_report};
+pub(crate) use report::{Health, report};
 pub use report::{REPORT_PATH, Report};
 pub use restored::{SCRATCH_PREFIX, hash_restored, note_parent};
 pub use retention::{hold, hold_reason, release};

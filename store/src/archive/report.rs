@@ -3,9 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use axum::Json;
-use axum::extract::State;
-use http::Uri;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -162,9 +159,10 @@ impl Health {
     }
 }
 
-pub(crate) async fn serve_report(State(ctx): State<Context>, uri: Uri) -> Json<Report> {
+/// This member's report. With `wants_check`, it looks at the destination first.
+pub(crate) async fn report(ctx: &Context, wants_check: bool) -> Report {
     let (health, destination) = (&ctx.extras().archive, &ctx.extras().options.archive.destination);
-    let is_checked = uri.query() == Some("check") && destination.is_some();
+    let is_checked = wants_check && destination.is_some();
     if is_checked {
         health.check().await;
     }
@@ -179,5 +177,5 @@ pub(crate) async fn serve_report(State(ctx): State<Context>, uri: Uri) -> Json<R
     report.name = ctx.members.get(status.member).map(|it| it.name).unwrap_or_default();
     report.destination = destination.as_ref().map(ToString::to_string);
     report.is_leading |= destination.is_none() && status.leader == Some(status.member);
-    Json(report)
+    report
 }

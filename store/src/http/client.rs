@@ -28,7 +28,7 @@ impl ClientRouters {
         let mut added = Router::new()
             .route("/debug/vars", any(vars::show))
             .route(super::LINKS_PATH, get(super::links::serve))
-            .route(crate::archive::REPORT_PATH, get(crate::archive::serve_report))
+            .route(crate::archive::REPORT_PATH, get(super::archive::serve))
             .route(POSITION_PATH, get(super::position::serve))
             .with_state(ctx.clone());
         if settings.gateway {

@@ -2,6 +2,7 @@
 //!
 //! Source: etcd `server/etcdserver/api/etcdhttp`.
 
+mod archive;
 mod client;
 mod cors;
 #[cfg(feature = "failpoints")]

@@ -175,7 +175,12 @@ restore_again "fairlead server --restore $(printf '%s\n' after/prod/"$old"/backu
 
 step 'the bucket and the logs reveal nothing'
 # A search of the compressed files would find nothing.
-find after/prod -type f -exec sh -c 'zstd -dcf "$1" >"$1.plain"' sh {} \;
+for file in after/prod/*/backups/*; do zstd -dcq "$file" >"$file.plain"; done
+for file in after/prod/*/changes/*; do
+    # A segment's frame lies between its header and its checksum. An empty segment has none.
+    frame=$(LC_ALL=C grep -obUaP '\x28\xb5\x2f\xfd' "$file" | awk -F: 'NR == 1 { print $1 }') || continue
+    [ -z "$frame" ] || tail -c "+$((frame + 1))" "$file" | head -c -4 | zstd -dcq >"$file.plain"
+done
 for part in "prod/$old/changes" "prod/$new/backups"; do grep -rqa only-in-a-configmap "after/$part"; done
 {
     printf '%s\n' only-in-a-secret "$encoded" 'PRIVATE KEY' "$SECRET" "$ID"

@@ -33,7 +33,7 @@ pub(super) fn routes(ctx: Context) -> Router {
         .route(&format!("{PROMOTE_PATH}/{{id}}"), post(promote))
         .route(&format!("{UPGRADE_PATH}/{{id}}"), post(upgrade))
         .route(corruption::PATH, post(hash))
-        .route(crate::archive::WISHES_PATH, post(crate::archive::serve_wishes))
+        .route(crate::archive::WISHES_PATH, post(wishes))
         .route_layer(middleware::from_fn_with_state(ctx.clone(), admit))
         .route(MEMBERS_PATH, get(list))
         .route_layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX))
@@ -75,6 +75,10 @@ async fn upgrade(State(ctx): State<Context>, Path(id): Path<u64>) {
     if let Ok(node) = node(&ctx) {
         node.upgrade_without(id).await;
     }
+}
+
+async fn wishes(State(ctx): State<Context>) -> Response {
+    Json(crate::archive::wishes(&ctx.extras().options)).into_response()
 }
 
 async fn hash(State(ctx): State<Context>, body: Bytes) -> Response {
