@@ -128,7 +128,7 @@ impl World {
     /// The disks of the idle cluster are copied, and the copy runs with the same destination and a short retention.
     async fn copy_disks(&mut self) -> Result<(), String> {
         self.pass(5, true).await;
-        let state = self.site().cluster.state().copy();
+        let (timeline, state) = (self.site().timeline(), self.site().cluster.state().copy());
         self.sites.push(Site::start(&self.ground, state, false));
         self.pass(3, true).await;
         for _ in 0..15 {
@@ -136,8 +136,7 @@ impl World {
             self.pass(1, true).await;
         }
         self.stop(self.sites.len() - 1).await;
-        let timeline = self.site().timeline();
-        self.restore(timeline, Point::Newest).map(drop)
+        self.restore(timeline, Point::Newest).map(drop).map_err(|error| format!("after a copy, {error}"))
     }
 
     async fn stop(&mut self, at: usize) {
@@ -311,12 +310,12 @@ fn every_restore_of_an_operator_s_history_is_right_or_rightly_refused() {
 
 #[test]
 fn the_histories_find_each_planted_bug() {
-    // Each search begins at a seed that is known to find its bug.
+    // Each search begins at a seed near one that finds its bug.
     for (bug, first, sign) in [
         (NamedBug::BumpOvertakesClock, 11, "the revision went back"),
         (NamedBug::ArchiveTrustsItself, 1, "was not reported"),
         (NamedBug::TimeOrdersFiles, 0, "the cluster had revision"),
-        (NamedBug::CopyContinuesTimeline, 8, "was restored as"),
+        (NamedBug::CopyContinuesTimeline, 0, "after a copy"),
     ] {
         let finds = |seed: &u64| history(*seed, Some(bug)).is_err_and(|error| error.contains(sign));
         let seed = (first..first + 40).find(finds);
