@@ -8,7 +8,8 @@
 # `chaos run smoke` (4 minutes). The sources are tarball, deb, image and cargo. The last is `cargo install --git` of this
 # checkout's HEAD, a release build from nothing that takes about an hour on two cores.
 # The steps store and kubeadm check the store-only tarball and image in DIRECTORY/store, and store:smoke runs the full tarball's
-# `chaos run smoke` against that binary. tarball:portable and store:portable run scripts/check-portable.sh. Without steps, all run.
+# `chaos run smoke` against that binary. The step etcd checks the tarball and the image there that have etcd's layout.
+# tarball:portable and store:portable run scripts/check-portable.sh. Without steps, all run.
 set -euo pipefail
 shopt -s inherit_errexit
 
@@ -20,10 +21,11 @@ fail() {
 # expect DESCRIPTION COMMAND...
 expect() { "${@:2}" || fail "expected: $1"; }
 
-# The path of the artifact whose name ends so.
+# The path of the artifact whose name begins with $family and ends so.
+family=fairlead
 artifact() {
     local file
-    file=$(grep -o "[^ ]*$1\$" "$dist/SHA256SUMS") || fail "$dist/SHA256SUMS lists no $1 file"
+    file=$(cut -d' ' -f3 "$dist/SHA256SUMS" | grep "^$family.*$1\$") || fail "$dist/SHA256SUMS lists no $family*$1"
     echo "$dist/$file"
 }
 
@@ -138,7 +140,7 @@ run_cargo() { offline "$work/cargo/bin/fairlead" "$@"; }
 
 # Runs a function beside a containerd of its own, which has the image. The namespaces end with the function.
 with_containerd() {
-    unshare --net --mount --pid --fork --kill-child --mount-proc --propagation private "$script" --containerd "$dist" "$work" "$@"
+    unshare --net --mount --pid --fork --kill-child --mount-proc --propagation private "$script" --containerd "$dist" "$work" "$family" "$@"
 }
 
 ctr() { command ctr --address /run/containerd/containerd.sock "$@"; }
@@ -267,6 +269,50 @@ install_kubeadm() {
     with_containerd kubeadm_pod
 }
 
+# As Kubespray and Autobase use it: single programs from the directory that has the archive's name.
+etcd_tarball() {
+    local tarball top program version
+    tarball=$(artifact .tar.gz) && top=$(basename "$tarball" .tar.gz)
+    for program in etcd etcdctl etcdutl; do
+        mkdir "$work/$program"
+        tar --extract --file "$tarball" --directory "$work/$program" --strip-components=1 "$top/$program"
+    done
+    version=$("$work/etcd/etcd" --version | sed -n 's/^etcd Version: //p')
+    expect "etcd's name for the archive" test "$top" = "etcd-v$version-linux-$(dpkg --print-architecture)"
+    expect "etcdutl under its name" grep -q '^etcdutl version: ' <<<"$("$work/etcdutl/etcdutl" version)"
+    # The PID namespace ends the member.
+    expect "a backup by etcdctl that etcdutl restores" offline unshare --pid --fork --kill-child sh -ec '
+        etcd/etcd --data-dir=etcd/data 2>etcd/log &
+        etcdctl/etcdctl --dial-timeout=60s --command-timeout=60s put greeting hello
+        etcdctl/etcdctl snapshot save etcd/backup.db 2>>etcd/log
+        etcdutl/etcdutl snapshot restore etcd/backup.db --data-dir=etcd/restored 2>>etcd/log' >/dev/null
+    tar --extract --file "$tarball" --directory "$work" --exclude "$top/etcd*"
+    inspect_notices "$work/$top" etcd-client
+    expect "etcdctl's libraries in the bill of materials" jq -e 'any(.components[]; .name == "golang-google-grpc")' "$work/$top/sbom.cdx.json" >/dev/null
+}
+
+# The default command, probed from inside as compose files do.
+etcd_in_container() {
+    local run inside=(ctr tasks exec --exec-id probe "$name")
+    expect "etcd's name and a version of etcd as the tag" grep -qE '^localhost/etcd:3\.[0-9]+\.[0-9]+-fairlead(\.[0-9a-z]+){4,}$' <<<"$image"
+    expect "a failed probe without a member" grep -q unhealthy <<<"$(container etcdctl endpoint health </dev/null 2>&1)"
+    container </dev/null >"$work/store.log" 2>&1 &
+    run=$!
+    eventually "${inside[@]}" etcdctl endpoint health </dev/null || fail "the probe failed: $(<"$work/store.log")"
+    expect "etcdctl to resolve a name" "${inside[@]}" /usr/local/bin/etcdctl --endpoints=localhost:2379 snapshot save backup.db </dev/null &>/dev/null
+    expect "etcdutl to read that backup" "${inside[@]}" /usr/local/bin/etcdutl snapshot status backup.db </dev/null >/dev/null
+    ctr tasks kill "$name"
+    expect "exit status 0 after SIGTERM" wait $run
+}
+
+install_etcd() {
+    local dist=$dist/store family=etcd
+    with_containerd etcd_in_container
+    with_containerd kubeadm_pod
+    etcd_tarball
+    inspect_image fairlead-store etcd-client libc6
+}
+
 declare -A installed=()
 install_once() {
     [ -n "${installed[$1]:-}" ] || "install_$1"
@@ -298,9 +344,9 @@ portable() {
 }
 
 if [ "${1:-}" = --containerd ]; then
-    dist=$2 work=$3
+    dist=$2 work=$3 family=$4
     start_containerd </dev/null
-    "${@:4}"
+    "${@:5}"
     exit
 fi
 
@@ -310,17 +356,17 @@ script=$(realpath "$0") dist=$(realpath -m "$1")
 checkout=$(dirname "$(dirname "$script")")
 shift
 if [ $# -eq 0 ] && [ -d "$dist/store" ] && [ ! -e "$dist/SHA256SUMS" ]; then
-    set -- store store:portable kubeadm
+    set -- store store:portable kubeadm etcd
 elif [ $# -eq 0 ]; then
     set -- tarball:portable {tarball,deb,image,cargo}{,:demo,:smoke}
     # `make dist FROM=` writes no store-only artifacts.
-    if [ -d "$dist/store" ]; then set -- store store:portable kubeadm store:smoke "$@"; else echo "check-dist: store and kubeadm skipped: $dist/store does not exist"; fi
+    if [ -d "$dist/store" ]; then set -- store store:portable kubeadm etcd store:smoke "$@"; else echo "check-dist: store, kubeadm and etcd skipped: $dist/store does not exist"; fi
 fi
 for step in "$@"; do
-    [[ $step =~ ^((tarball|deb|image|cargo)(:demo|:smoke)?|store(:smoke)?|(tarball|store):portable|kubeadm)$ ]] || fail "unknown step $step: see the head of $0"
+    [[ $step =~ ^((tarball|deb|image|cargo)(:demo|:smoke)?|store(:smoke)?|(tarball|store):portable|kubeadm|etcd)$ ]] || fail "unknown step $step: see the head of $0"
 done
 [[ ! $* =~ tarball|deb|image|store:smoke ]] || verify_sums "$dist"
-[[ ! $* =~ store|kubeadm ]] || verify_sums "$dist/store"
+[[ ! $* =~ store|kubeadm|etcd ]] || verify_sums "$dist/store"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work"

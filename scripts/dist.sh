@@ -1,10 +1,13 @@
 #!/usr/bin/env bash
 # Packages a binary that was built on this machine, as a tarball, a Debian package and an OCI image archive. The store-only
-# binary gets a tarball and an image, named fairlead-store.
+# binary gets a tarball and an image named fairlead-store, and a pair with etcd's names and layout, which include Debian's etcdctl.
 #
 # The version, the man pages and the completions come from the binary, and the bill of materials from this tree. The image's
 # libraries are this machine's. scripts/check-dist.sh tests the results.
-# Usage: scripts/dist.sh BINARY DIRECTORY [tarball] [deb] [image]      (default: all that the binary gets)
+# Usage: scripts/dist.sh [--no-notices] BINARY DIRECTORY [tarball] [deb] [image] [etcd-tarball] [etcd-image]
+#
+# The default is all that the binary gets. --no-notices omits the licences and the bill of materials: such artifacts are for tests
+# and must not be distributed.
 set -euo pipefail
 umask 022
 
@@ -13,12 +16,17 @@ fail() {
     exit 1
 }
 
-[ $# -ge 2 ] || fail "usage: scripts/dist.sh BINARY DIRECTORY [tarball] [deb] [image]"
+notices=scripts/notices.py
+if [ "${1:-}" = --no-notices ]; then
+    notices=true
+    shift
+fi
+[ $# -ge 2 ] || fail "usage: scripts/dist.sh [--no-notices] BINARY DIRECTORY [tarball] [deb] [image] [etcd-tarball] [etcd-image]"
 [ -x "$1" ] || fail "$1 is not an executable"
 binary=$(realpath "$1") out=$(realpath -m "$2")
 shift 2
 for kind in "$@"; do
-    [[ $kind =~ ^(tarball|deb|image)$ ]] || fail "unknown artifact $kind: choose from tarball, deb and image"
+    [[ $kind =~ ^(deb|(etcd-)?(tarball|image))$ ]] || fail "unknown artifact $kind: choose from tarball, deb, image, etcd-tarball and etcd-image"
 done
 cd "$(dirname "$0")/.."
 for tool in strip objcopy jq python3 dpkg-deb dpkg-shlibdeps; do
@@ -32,12 +40,17 @@ if jq -e .kubernetes <<<"$about" >/dev/null; then
     product=fairlead program=fairlead default_command='["fairlead", "store"]'
     other_names=(etcd etcdutl kube-apiserver kube-controller-manager cloud-controller-manager kube-scheduler kube-proxy kubelet)
     [ $# -gt 0 ] || set -- tarball deb image
+    [[ $* != *etcd-* ]] || fail "etcd-tarball and etcd-image need the store-only binary: run make store"
 else
     product=fairlead-store program=etcd default_command='["etcd"]'
     other_names=(etcdutl)
-    [ $# -gt 0 ] || set -- tarball image
-    [[ $* != *deb* ]] || fail "the store-only binary has no Debian package: choose from tarball and image"
+    [ $# -gt 0 ] || set -- tarball image etcd-tarball etcd-image
+    [[ $* != *deb* ]] || fail "the store-only binary has no Debian package: choose from tarball, image, etcd-tarball and etcd-image"
 fi
+# By its path, because the notices describe the package.
+etcdctl=/usr/bin/etcdctl
+[[ $* != *etcd-* ]] || [ -x $etcdctl ] || fail "$etcdctl, of the package etcd-client, is missing: run scripts/setup.sh dist"
+etcd_version=$(jq -r .etcd <<<"$about")
 name=$product-$version-linux-$architecture
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
 export SOURCE_DATE_EPOCH
@@ -71,7 +84,7 @@ stage() (
     install -Dm644 -t "$prefix/share/fairlead" docs/alerts.yml docs/alerts-kubernetes.yml docs/dashboard.json
     install -Dm644 -t "$docs" README.md ARCHITECTURE.md CONTRIBUTING.md CHANGELOG.md LICENSE
     cp -r --no-preserve=mode docs "$docs"
-    scripts/notices.py $program "$docs" "${linked[@]}"
+    $notices $program "$docs" "${linked[@]}"
     install -Dm644 packaging/systemd/sysusers.conf "$prefix/lib/sysusers.d/fairlead.conf"
     install -Dm644 packaging/systemd/tmpfiles.conf "$prefix/lib/tmpfiles.d/fairlead.conf"
     if [ $program = etcd ]; then
@@ -98,6 +111,19 @@ stage() (
 
 tarball() {
     archive --directory "$work" --transform "s,^prefix,$name,S" prefix | gzip -n >"$work/out/$name.tar.gz"
+}
+
+# Installers expect etcd's version in the name, and look for the same one in the output of `etcd --version`.
+etcd_tarball() {
+    local top=etcd-v$etcd_version-linux-$architecture
+    local root=$work/$top
+    install -Dm755 -t "$root" "$work/prefix/bin/etcd" $etcdctl
+    # Not a link, because installers extract or move single programs.
+    install -m755 "$work/prefix/bin/etcd" "$root/etcdutl"
+    install -m644 -t "$root" README.md LICENSE
+    cp -r --no-preserve=mode docs "$root"
+    $notices etcd "$root" "${linked[@]}" "$(package_of $etcdctl)"
+    archive --directory "$work" "$top" | gzip -n >"$work/out/$top.tar.gz"
 }
 
 deb() {
@@ -149,8 +175,11 @@ add_tools() {
     for file in $("$busybox" --list); do [ -e "$root/bin/$file" ] || ln -s "$busybox" "$root/bin/$file"; done
 }
 
-image() {
-    local root=$work/image file layer config manifest
+# Begins an image with the binary, its libraries and the files that every image has.
+begin_image() {
+    local root=$work/image file
+    rm -rf "$root" "$work/oci"
+    borrowed=()
     mkdir -p "$root"/{bin,etc/ssl/certs,tmp,usr/local/bin,var/lib/etcd} "$work/oci/blobs/sha256"
     chmod 1777 "$root/tmp"
     ln "$work/prefix/bin/$program" "$root/usr/local/bin"
@@ -160,17 +189,20 @@ image() {
     # Not the bundle in /etc, which also has the private CAs of this machine.
     awk 1 /usr/share/ca-certificates/mozilla/*.crt >"$root/etc/ssl/certs/ca-certificates.crt"
     borrowed+=(ca-certificates)
-    [ $program = etcd ] || add_tools
     install -Dm644 LICENSE "$root/usr/share/doc/$product/copyright"
-    scripts/notices.py $program "$root/usr/share/doc/$product" "${linked[@]}" "${borrowed[@]}"
     printf 'root:x:0:0::/:/bin/sh\nnonroot:x:65532:65532::/tmp:/bin/sh\n' >"$root/etc/passwd"
     printf 'root:x:0:\nnonroot:x:65532:\n' >"$root/etc/group"
     echo 'hosts: files dns' >"$root/etc/nsswitch.conf"
     echo 'multi on' >"$root/etc/host.conf"
+}
 
+# finish_image NAME TAG COMMAND: adds the notices and writes the archive. COMMAND is a JSON array.
+finish_image() {
+    local root=$work/image layer config manifest
+    $notices $program "$root/usr/share/doc/$product" "${linked[@]}" "${borrowed[@]}"
     archive --directory "$root" . >"$work/layer"
     layer=$(gzip -n <"$work/layer" | blob layer.v1.tar+gzip)
-    config=$(jq -c --arg architecture "$architecture" --argjson command "$default_command" \
+    config=$(jq -c --arg architecture "$architecture" --argjson command "$3" \
         --arg layer "sha256:$(sha256sum "$work/layer" | cut -d' ' -f1)" '{
         architecture: $architecture, os: "linux", created: (env.SOURCE_DATE_EPOCH | tonumber | todate),
         rootfs: {type: "layers", diff_ids: [$layer]},
@@ -182,15 +214,34 @@ image() {
     manifest=$(jq -nc --argjson config "$config" --argjson layer "$layer" \
         '{schemaVersion: 2, mediaType: "application/vnd.oci.image.manifest.v1+json", config: $config, layers: [$layer]}' |
         blob manifest.v1+json)
-    jq -c --arg version "$version" --arg image "localhost/$product:$version" '{schemaVersion: 2, manifests: [. + {annotations: {
-        "io.containerd.image.name": $image, "org.opencontainers.image.ref.name": $version}}]}' \
+    jq -c --arg tag "$2" --arg image "localhost/$1:$2" '{schemaVersion: 2, manifests: [. + {annotations: {
+        "io.containerd.image.name": $image, "org.opencontainers.image.ref.name": $tag}}]}' \
         <<<"$manifest" >"$work/oci/index.json"
     echo '{"imageLayoutVersion":"1.0.0"}' >"$work/oci/oci-layout"
-    archive --directory "$work/oci" blobs index.json oci-layout >"$work/out/$name.oci.tar"
+    archive --directory "$work/oci" blobs index.json oci-layout >"$work/out/$1-$2-linux-$architecture.oci.tar"
+}
+
+image() {
+    begin_image
+    [ $program = etcd ] || add_tools
+    finish_image $product "$version" "$default_command"
+}
+
+# kubeadm and etcd-operator compare tags as semantic versions of etcd. Ours follows as a pre-release, such as 3.7.1-fairlead.0.5.0.dev.
+# It ends in the stage, because "dev" and "rc" sort before "release", whereas 0.5.0-dev and 0.5.0.dev would both sort after 0.5.0.
+etcd_image() {
+    local file stage=release
+    [[ $version != *-* ]] || stage=${version#*-}
+    begin_image
+    mkdir "$work/image/var/etcd"
+    install -m755 $etcdctl "$work/image/usr/local/bin"
+    borrowed+=("$(package_of $etcdctl)")
+    for file in $(shared_libraries $etcdctl); do borrow "$file"; done
+    finish_image etcd "$etcd_version-fairlead.${version%%-*}.$stage" '["/usr/local/bin/etcd"]'
 }
 
 stage
-for kind in "$@"; do "$kind"; done
+for kind in "$@"; do "${kind/-/_}"; done
 (cd "$work/out" && sha256sum -- * >"$work/SHA256SUMS")
 mv "$work"/out/* "$work/SHA256SUMS" "$out"
 while read -r _ file; do printf '%s\t%s\n' "$(du -h "$out/$file" | cut -f1)" "$out/$file"; done <"$out/SHA256SUMS"

@@ -44,6 +44,7 @@ API_DEFINITIONS = {"etcd": "etcd-io/etcd", "gRPC": "grpc/grpc-proto", "Kubernete
 SYSTEM_LICENCES = {
     "busybox": "GPL-2.0-only",
     "ca-certificates": "MPL-2.0",
+    "etcd": "Apache-2.0 AND BSD-3-Clause",
     "gcc": "GPL-3.0-or-later WITH GCC-exception-3.1",
     "glibc": "LGPL-2.1-or-later",
     "libseccomp": "LGPL-2.1-only",
@@ -138,6 +139,7 @@ class Notices:
         parent = (parent or self.bill["metadata"]["component"])["bom-ref"]
         node = next(node for node in self.bill["dependencies"] if node["ref"] == parent)
         node["dependsOn"].append(purl)
+        self.bill["dependencies"].append({"ref": purl, "dependsOn": []})
 
     def texts_of(self, package):
         """Where cargo-about has identified no file, it gives the standard text, with a placeholder for the authors."""
@@ -177,6 +179,17 @@ class Notices:
         cited = map(Path, sorted(set(re.findall(r"/usr/share/common-licenses/[\w.-]*\w", read(notice)))))
         where = f"apt-get source {source}={source_version}, on {system['PRETTY_NAME']}"
         self.add_entry(f"{name} {version}", licence, where, map(read, [notice, *filter(Path.exists, cited)]))
+        if name == "etcd-client":
+            self.add_go_libraries(name, purl, system, distro)
+
+    def add_go_libraries(self, package, parent, system, distro):
+        """A Go program contains its libraries. Debian names their source packages, whose notices are not installed with it."""
+        built_using = output("dpkg-query", "--show", "--showformat", "${Built-Using}, ${Static-Built-Using}", package)
+        for name, version in sorted(set(re.findall(r"(\S+) \(= (\S+)\)", built_using))):
+            purl = f"pkg:deb/{system['ID']}/{quote(name)}@{quote(version)}?arch=source&distro={distro}"
+            self.add_component(name, version, purl, None, {"bom-ref": parent})
+            where = f"apt-get source {name}={version}, on {system['PRETTY_NAME']}"
+            self.add_entry(f"{name} {version}, in {package}", "see debian/copyright in its source", where, [])
 
     def write(self, directory):
         directory.mkdir(parents=True, exist_ok=True)

@@ -74,6 +74,8 @@ find_missing() {
         has python3 || need python3
         has dpkg-shlibdeps || need dpkg-dev
         has jq || need jq
+        # Goes into the artifacts that have etcd's layout.
+        [ -x /usr/bin/etcdctl ] || need etcd-client
         [ -e /etc/ssl/certs/ca-certificates.crt ] || need ca-certificates
     fi
     [ "$what" != compat ] || has python3 || need python3
