@@ -56,6 +56,7 @@ fn sample(flag: &table::Flag) -> &'static str {
         "feature-gates" => "InitialCorruptCheck=true",
         "auth-token" => "jwt,sign-method=HS256,priv-key=a-file",
         "bcrypt-cost" | "distributed-tracing-sampling-rate" => "5",
+        "archive-key-file" => "tests/fixtures/archive.pub",
         "cors" => "https://a.test",
         "distributed-tracing-address" => "a.test:1",
         "log-rotation-config-json" => r#"{"maxsize":7}"#,
