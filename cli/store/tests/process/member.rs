@@ -28,18 +28,18 @@ impl Member {
         Member { process, lines }
     }
 
-    /// Reads its log up to a line that has `text`; each line must be a JSON object.
-    pub(crate) async fn logged(&mut self, text: &str) {
+    /// Reads its log up to a line that has `text`, and returns that line. Each line must be a JSON object.
+    pub(crate) async fn logged(&mut self, text: &str) -> String {
         let read = async {
             while let Some(line) = self.lines.next_line().await.unwrap() {
                 assert!(serde_json::from_str::<serde_json::Value>(&line).is_ok_and(|line| line.is_object()), "{line}");
                 if line.contains(text) {
-                    return;
+                    return line;
                 }
             }
             panic!("the log ended without {text:?}");
         };
-        tokio::time::timeout(Duration::from_secs(60), read).await.expect("it is logged in time");
+        tokio::time::timeout(Duration::from_secs(60), read).await.expect("it is logged in time")
     }
 }
 

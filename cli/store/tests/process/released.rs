@@ -29,7 +29,7 @@ pub(crate) struct Expected {
     #[serde(default)]
     pub(crate) flags: Vec<Vec<String>>,
     #[serde(default)]
-    members: Vec<String>,
+    pub(crate) members: Vec<String>,
     pub(crate) state: State,
     /// For an archive: all keys at some revisions that were compacted later.
     #[serde(default)]
