@@ -3,9 +3,10 @@
 #
 #     FAIRLEAD_BIN=PROGRAM run.sh [PART...]         FAIRLEAD_PACKAGE=FILE.deb run.sh [PART...]
 #
-# The parts are the scripts in parts/; all but `kubelet`, `fixture`, `mixed` and `s3` run by default. FAIRLEAD_KEEP=1 keeps their files and logs.
+# The parts are the scripts in parts/; all but `kubelet`, `fixture`, `mixed`, `s3` and `helm` run by default. FAIRLEAD_KEEP=1 keeps their files and logs.
 # The parts `upgrade` and `mixed` start from the program in RELEASE_BIN, and `monitoring` installs MONITORING_MANIFEST if that is set.
 # The part `logs` ships LOG_LINES lines to the OpenSearch that is installed in OPENSEARCH, or else to a mock.
+# The part `helm` installs the chart with the image archive in ETCD_IMAGE.
 # Exit status: 0 if all passed, 77 if this machine cannot run them, otherwise 1.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -36,6 +37,11 @@ fi
 [[ " $* " != *' restart '* ]] || PATH=$PATH:/usr/local/go/bin command -v go >/dev/null || cannot_run 'there is no go'
 weed=${FAIRLEAD_WEED:-${XDG_CACHE_HOME:-$HOME/.cache}/fairlead/seaweedfs/bin/weed}
 [[ " $* " != *' s3 '* ]] || [ -x "$weed" ] || cannot_run 'there is no SeaweedFS; run scripts/setup.sh s3'
+if [[ " $* " == *' helm '* ]]; then
+    PATH=${XDG_CACHE_HOME:-$HOME/.cache}/fairlead/helm/bin:$PATH
+    type helm jq &>/dev/null || cannot_run 'there is no helm or no jq; run scripts/setup.sh helm'
+    [ -f "${ETCD_IMAGE:-}" ] || { echo 'set ETCD_IMAGE' >&2; exit 1; }
+fi
 unshare "${namespaces[@]}" true || cannot_run 'the machines need root, with the right to create namespaces'
 
 top=$(mktemp -d -t fairlead-machines-XXXXXX)
@@ -73,6 +79,7 @@ for part; do
     SECONDS=0
     env -i -C "$top/$part" PATH="$bin:$PATH" HOME="$top/$part" TESTS="$here" CGROUP="$cgroup-$part" PLUGINS="$top/plugins" \
         LOAD="$top/load" FAIRLEAD_WEED="$weed" OPENSEARCH="${OPENSEARCH:-}" LOG_LINES="${LOG_LINES:-6000}" \
+        ETCD_IMAGE="${ETCD_IMAGE:+$(realpath "$ETCD_IMAGE")}" \
         RELEASE_BIN="${RELEASE_BIN:+$(realpath "$RELEASE_BIN")}" MANIFEST="$(realpath "${MONITORING_MANIFEST:-$here/monitoring.yaml}")" \
         unshare "${namespaces[@]}" bash -Eeuo pipefail -c '. "$TESTS/machines.sh"; . "$TESTS/parts/$0.sh"' "$part" </dev/null ||
         { echo "FAILED: $part"; exit 1; }

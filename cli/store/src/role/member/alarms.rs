@@ -5,7 +5,7 @@ use fairlead_etcd_client::{Client, pb};
 use pb::alarm_request::AlarmAction;
 
 /// A failure is only reported, because the replacement can go on.
-pub(super) async fn disarm_removed(client: &Client) {
+pub(crate) async fn disarm_removed(client: &Client) {
     if let Err(error) = disarm(client).await {
         eprintln!("cannot check the alarms: {error:#}. If one names the old member, run `etcdctl alarm disarm`");
     }

@@ -1,0 +1,87 @@
+//! `pod prepare`: the chart's hook. If it fails before an upgrade, Helm changes no pod.
+//!
+//! It checks the settings and the certificate, and removes the members of surplus pods while those still run. It succeeds if the
+//! cluster is down and need not shrink, so that it never blocks the upgrade that repairs a cluster.
+
+use std::ffi::OsString;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use fairlead_tls::Certificate;
+use rustls::pki_types::ServerName;
+
+use super::decision::{Pod, Shrink, shrink};
+use super::observe;
+use super::settings::{self, Settings};
+use crate::role::member::etcdctl::time_limit;
+
+const RETRY: Duration = Duration::from_secs(1);
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    /// The number of pods that is wanted.
+    #[arg(long, value_name = "N", value_parser = settings::size)]
+    members: usize,
+    /// How long to wait for a cluster that cannot shrink safely.
+    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = time_limit)]
+    timeout: Duration,
+    /// Flags of the members, which are only checked.
+    #[arg(last = true)]
+    pub(super) flags: Vec<OsString>,
+}
+
+pub(super) async fn run(settings: &Settings, args: &Args) -> Result<()> {
+    check_certificate(settings, args.members).context("cannot use the Secret of tls.existingSecret")?;
+    let began = Instant::now();
+    loop {
+        match step(settings, args.members).await {
+            Ok(true) => return Ok(()),
+            Ok(false) => {}
+            Err(error) if began.elapsed() >= args.timeout => return Err(error),
+            Err(_) => tokio::time::sleep(RETRY).await,
+        }
+    }
+}
+
+/// Returns whether no member is left to remove.
+async fn step(settings: &Settings, size: usize) -> Result<bool> {
+    let seen = match observe::cluster(settings, size).await {
+        Ok(seen) => seen,
+        // As after a change of root's password. The upgrade may be what corrects it.
+        Err(error) if observe::pods(settings, size).await.view.pods[size..].iter().all(|it| *it == Pod::Silent) => {
+            eprintln!("warning: {error:#}");
+            return Ok(true);
+        }
+        Err(error) => return Err(error),
+    };
+    match shrink(&seen.view) {
+        Shrink::Done => Ok(true),
+        Shrink::Remove(id) => {
+            seen.client()?.member_remove(id).await.with_context(|| format!("cannot remove member {id:x}"))?;
+            println!("removed member {id:x}");
+            Ok(false)
+        }
+        Shrink::Unsafe => bail!(
+            "the cluster shrinks to {size} only while it has a quorum, and all pods that stay are healthy voters. Now {}",
+            seen.describe(settings)
+        ),
+    }
+}
+
+fn check_certificate(settings: &Settings, size: usize) -> Result<()> {
+    let tls = &settings.member.config.peer_tls;
+    let Some(path) = &tls.cert_file else { return Ok(()) };
+    // Reads the CA, and checks that the key is the certificate's.
+    settings.connection.options(&[settings.client_url(0).to_string()])?;
+    let certificate = Certificate::from_pem(&std::fs::read(path)?)?;
+    for host in (0..size).map(|at| settings.host(at)) {
+        let is_valid = certificate.is_valid_for(&ServerName::try_from(host.as_str())?);
+        ensure!(is_valid, "the certificate is not valid for {host}");
+    }
+    let name = certificate.common_name();
+    ensure!(
+        tls.allowed_cns.is_empty() || tls.allowed_cns.iter().any(|it| it == name),
+        "the certificate's common name is {name:?}; set tls.commonName to it"
+    );
+    Ok(())
+}

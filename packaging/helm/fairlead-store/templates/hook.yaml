@@ -1,0 +1,40 @@
+# Checks the settings with the binary itself, and removes surplus members before their pods are deleted. It runs afterwards too, for a
+# surplus pod that has joined in between.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "store.name" . }}-prepare
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- include "store.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback,post-upgrade,post-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-failed
+spec:
+  backoffLimit: 0
+  activeDeadlineSeconds: 280
+  template:
+    metadata:
+      labels: {{- include "store.labels" . | nindent 8 }}
+    spec:
+      {{- include "store.pod" . | nindent 6 }}
+      restartPolicy: Never
+      containers:
+      - name: prepare
+        command:
+        - etcd
+        - pod
+        - prepare
+        - --members={{ .Values.members }}
+        - --
+        {{- range $flag, $value := .Values.settings }}
+        - {{ printf "--%s=%s" $flag (include "store.text" $value) | toJson }}
+        {{- end }}
+        {{- include "store.container" . | nindent 8 }}
+        env:
+        {{- include "store.env" (list . "0") | trim | nindent 8 }}
+        resources:
+          requests: {cpu: 10m, memory: 64Mi}
+          limits: {memory: 256Mi}
+      volumes:
+      {{- include "store.volumes" (list . true) | nindent 6 }}
