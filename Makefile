@@ -41,7 +41,7 @@ scripts/configure-cargo.sh "$(CARGO_TARGET_DIR)"
 . scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
 endef
 
-.PHONY: help setup demo test store-demo store-test test-all conformance machines vm network ingress opensearch s3 patroni lint compat store build pgo dist distcheck verify fix proof fuzz
+.PHONY: help setup demo test store-demo store-test test-all conformance machines vm network ingress opensearch s3 patroni compose helm kubeadm kube-storage lint compat store build pgo dist distcheck verify fix proof fuzz
 
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
@@ -116,6 +116,37 @@ patroni: ## Patroni and PostgreSQL elect a leader and fail over through the JSON
 	@$(call prepare,build,debug)
 	$(call dev_build,fairlead)
 	FAIRLEAD_BIN="$(BINARY)" scripts/patroni.sh $(ARGS)
+
+# $(call etcd_image,NEEDS): leaves the path of an image of the store's debug build in $$image.
+define etcd_image
+$(call prepare,$(1),debug)
+$(call dev_build,etcd)
+images=$$(mktemp -d)
+trap 'rm -rf "$$images"' EXIT
+scripts/dist.sh --no-notices "$(CARGO_TARGET_DIR)/debug/etcd" "$$images" etcd-image
+image=$$(echo "$$images"/etcd-*.oci.tar)
+endef
+
+compose: ## check the compose file, and run its command lines and probes in the image, as root
+	@$(call etcd_image,compose)
+	packaging/tests/compose.py "$$image"
+
+helm: ## install the Helm chart on `fairlead server`, and upgrade, resize and break it under the chaos suite, as root
+	@export FAIRLEAD_KUBERNETES_BIN=$${FAIRLEAD_KUBERNETES_BIN:-$(KUBERNETES_BIN)}
+	$(call etcd_image,helm)
+	[ -n "$${FAIRLEAD_BIN:-}" ] || $(call dev_build,fairlead)
+	ETCD_IMAGE=$$image FAIRLEAD_BIN=$${FAIRLEAD_BIN:-$(BINARY)} cli/tests/machines/run.sh helm
+
+kubeadm: ## kubeadm's init, two joins and an upgrade with the image, as root; OLD_IMAGE=FILE.oci.tar upgrades from that
+	@$(call etcd_image,kubeadm)
+	packaging/tests/kubeadm.py "$$image" $(if $(OLD_IMAGE),"$(OLD_IMAGE)")
+
+kube-storage: ## the storage layer and watch cache of k8s.io/apiserver 0.37 on the store; needs Go. ARGS=-test.run=PATTERN runs some
+	@$(call prepare,store-demo,debug)
+	$(call dev_build,etcd)
+	built=$$(realpath "$(CARGO_TARGET_DIR)")
+	scripts/go-build.sh cli/store/tests/kubernetes-storage "$$built/kubernetes-storage"
+	"$$built/kubernetes-storage" -store "$$built/debug/etcd" -test.v -test.timeout=30m $(ARGS)
 
 lint: ## rustfmt's check and clippy, tests included
 	@$(call prepare,build,debug)

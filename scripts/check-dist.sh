@@ -49,6 +49,7 @@ inspect_notices() {
 inspect_image() {
     local layer
     layer=$(skopeo inspect "oci-archive:$(artifact .oci.tar)" | jq -r '.Layers[0]') || fail "expected: an archive that other tools read"
+    expect "an archive in Docker's format too" skopeo inspect "docker-archive:$(artifact .oci.tar)" >/dev/null
     tar --extract --to-stdout --file "$(artifact .oci.tar)" "blobs/${layer/://}" | tar --extract --gzip --directory "$work" "./usr/share/doc/$1" ./etc/ssl
     expect "Mozilla's CAs, and none that was added to this machine" cmp <(sort "$work/etc/ssl/certs/ca-certificates.crt") \
         <(sort /usr/share/ca-certificates/mozilla/*.crt)
@@ -163,7 +164,7 @@ start_containerd() {
     ip link set lo up
     # containerd's shims use /run whatever its configuration says.
     mount -t tmpfs tmpfs /run
-    rm -rf "$work/volume"
+    rm -rf "$work/volume" "$work/pki"
     mkdir -p "$work/containerd" "$work/volume" "$work/pki"
     mount -t tmpfs tmpfs "$work/containerd"
     cat >"$work/containerd/config.toml" <<END

@@ -218,7 +218,11 @@ finish_image() {
         "io.containerd.image.name": $image, "org.opencontainers.image.ref.name": $tag}}]}' \
         <<<"$manifest" >"$work/oci/index.json"
     echo '{"imageLayoutVersion":"1.0.0"}' >"$work/oci/oci-layout"
-    archive --directory "$work/oci" blobs index.json oci-layout >"$work/out/$1-$2-linux-$architecture.oci.tar"
+    # For `docker load`, which reads index.json only with containerd's image store.
+    jq -nc --arg image "localhost/$1:$2" --argjson config "$config" --argjson layer "$layer" \
+        'def path: "blobs/" + (.digest | sub(":"; "/")); [{Config: ($config | path), RepoTags: [$image], Layers: [$layer | path]}]' \
+        >"$work/oci/manifest.json"
+    archive --directory "$work/oci" blobs index.json manifest.json oci-layout >"$work/out/$1-$2-linux-$architecture.oci.tar"
 }
 
 image() {

@@ -3,7 +3,7 @@
 #
 # Each need is found by what is used (a program, a header), so that other ways of installing count too. Installs with apt
 # as root, or through a password-less sudo; otherwise says what is missing. Never installs a Rust toolchain: that choice
-# is yours. Usage: scripts/setup.sh [store|store-demo|store-test|build|compat|dist|test|conformance|machines|opensearch|s3|proof|vm|distcheck|patroni]   (each after store-test includes build;
+# is yours. Usage: scripts/setup.sh [store|store-demo|store-test|build|compat|dist|test|conformance|machines|opensearch|s3|proof|vm|distcheck|compose|helm|kubeadm|patroni]   (each after store-test includes build;
 # proof, vm and distcheck include test, the default; patroni is what scripts/patroni.sh runs, and nothing else)
 set -euo pipefail
 
@@ -70,7 +70,7 @@ find_missing() {
     has_static_busybox || need busybox-static
     # Services and NetworkPolicy, in the demo too.
     has nft || [ -x /usr/sbin/nft ] || need nftables
-    if [[ $what == dist* || $what == vm ]]; then
+    if [[ $what == dist* || $what == vm || $what == compose || $what == helm || $what == kubeadm ]]; then
         has python3 || need python3
         has dpkg-shlibdeps || need dpkg-dev
         has jq || need jq
@@ -79,7 +79,7 @@ find_missing() {
         [ -e /etc/ssl/certs/ca-certificates.crt ] || need ca-certificates
     fi
     [ "$what" != compat ] || has python3 || need python3
-    [[ $what != build && $what != compat && $what != dist ]] || return 0
+    [[ $what != build && $what != compat && $what != dist && $what != compose ]] || return 0
     # Tests of the node agent compare with containerd, and pull from a registry on loopback.
     has containerd || need containerd
     has runc || need runc
@@ -115,6 +115,7 @@ find_missing() {
     [ "$what" != conformance ] || /usr/bin/python3 -c 'import cryptography, jwt, websocket, yaml' 2>/dev/null ||
         need python3-{cryptography,jwt,websocket,yaml}
     [ "$what" != machines ] || has prometheus-node-exporter || need prometheus-node-exporter
+    [ "$what" != kubeadm ] || /usr/bin/python3 -c 'import yaml' 2>/dev/null || need python3-yaml
     [ "$what" != proof ] || has jq || need jq
     [[ $what != machines && $what != distcheck ]] || [ -x /usr/sbin/dnsmasq ] || need dnsmasq-base
     [ "$what" != machines ] || has dbus-daemon || need dbus-daemon
@@ -196,12 +197,28 @@ install_opensearch() {
         fail 'micromamba could not install OpenSearch'
 }
 
+# Without micromamba, the test of the chart's values is reported as skipped.
+install_helm() {
+    local directory=${kubernetes_dir%/*}/helm
+    [ ! -x "$directory/bin/helm" ] && has micromamba || return 0
+    micromamba create --yes --quiet --prefix "$directory" --override-channels --channel conda-forge kubernetes-helm=4.2.0 </dev/null >&2 ||
+        fail 'micromamba could not install Helm'
+}
+
 install_seaweedfs() {
     local directory=${kubernetes_dir%/*}/seaweedfs
     [ ! -x "$directory/bin/weed" ] || return 0
     has micromamba || fail 'SeaweedFS comes from conda-forge: install micromamba'
     micromamba create --yes --quiet --prefix "$directory" --override-channels --channel conda-forge seaweedfs=4.18 </dev/null >&2 ||
         fail 'micromamba could not install SeaweedFS'
+}
+
+install_compose() {
+    local directory=${kubernetes_dir%/*}/compose
+    [ ! -x "$directory/bin/docker-compose" ] || return 0
+    has micromamba || fail 'docker-compose comes from conda-forge: install micromamba'
+    micromamba create --yes --quiet --prefix "$directory" --override-channels --channel conda-forge docker-compose=5.5.1 </dev/null >&2 ||
+        fail 'micromamba could not install docker-compose'
 }
 
 # install_cargo_tool NAME VERSION [ARGUMENT...]: for scripts/notices.py. Debian 12 has no packages of these.
@@ -235,9 +252,11 @@ fi
 check_rust
 find_missing
 [ ${#missing[@]} -eq 0 ] || install_missing
-[[ $what == store* || $what == build || $what == compat || $what == dist* ]] || install_kubernetes
+[[ $what == store* || $what == build || $what == compat || $what == dist* || $what == compose ]] || install_kubernetes
 [[ $what != dist && $what != vm ]] || install_notice_tools
 [ "$what" != distcheck ] || install_old_glibc
 [ "$what" != machines ] || install_prometheus
 [ "$what" != opensearch ] || install_opensearch
+[[ $what != test && $what != helm ]] || install_helm
 [ "$what" != s3 ] || install_seaweedfs
+[ "$what" != compose ] || install_compose
