@@ -35,6 +35,13 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} is not fit to lead; its /readyz has the reason."}
+      - alert: FairleadLearnerBehind
+        expr: >-
+          (etcd_server_proposals_applied_total{job=~".*fairlead.*"} and etcd_server_is_learner == 1)
+          < on (job) group_left () max by (job) (etcd_server_proposals_applied_total offset 1m)
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "The learner {{ $labels.instance }} lacks writes that are over a minute old; promoting it would lose them."}
       - alert: FairleadBackupOverdue
         # Twice the default --backup-interval.
         expr: time() - fairlead_backup_last_success_timestamp_seconds > 24 * 3600

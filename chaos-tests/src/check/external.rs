@@ -91,7 +91,7 @@ fn seconds(nanoseconds: u64) -> String {
 /// Why a guarantee cannot be checked from the clients' side.
 fn out_of_reach(invariant: InvariantId, external: &External) -> Option<&'static str> {
     Some(match invariant.0 {
-        5 | 14 | 15 | 18 | 19 | 36..=43 | 45 => "needs a fault that the suite injects itself",
+        5 | 14 | 15 | 18 | 19 | 36..=43 | 45 | 46 => "needs a fault that the suite injects itself",
         7 => "the run does not compact",
         9 => "HashKV would read other clients' data",
         13 | 29 | 33 => "needs the members' processes, metrics or logs",

@@ -33,6 +33,7 @@ mod restore;
 mod revision_order;
 mod revisions;
 mod serializable;
+mod standby;
 mod steady;
 mod terms;
 mod values;
@@ -239,6 +240,12 @@ const CHECKERS: &[Checker] = &[
         "serial renewals",
         "leases that are renewed one by one survive a rolling restart on slow disks, and renewals wait for no sync",
         lease::serial::check,
+    ),
+    checker(
+        46,
+        "standby",
+        "a promoted standby has all that it had received, and then shares no revision and no write with the old site",
+        standby::check,
     ),
     checker(47, "terms", "a member's term never decreases, even across restarts and power cuts", terms::check),
     checker(

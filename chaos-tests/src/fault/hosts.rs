@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -18,6 +19,7 @@ use crate::cluster::proxy::{Flow, LinkState};
 use crate::history::MemberStep;
 use crate::operate::hosts::{Hosts, copy_directory, if_found, list_files, swap_directory, write_file};
 use crate::page::Page;
+use crate::run::output;
 
 /// The client's connection preface, with an empty SETTINGS frame (RFC 9113, section 3.4).
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
@@ -110,6 +112,13 @@ impl Hosts for Ground {
 
     async fn swap_data(&self, member: usize) -> Result<()> {
         swap_directory(self.member_at(member).data_dir()).context("cannot exchange the data with its copy")
+    }
+
+    async fn promote_standby(&self, member: usize) -> Result<String> {
+        let mut command = Command::new(self.program.program());
+        command.args(["member", "promote-standby", "--old-site-is-stopped", "--data-dir"]);
+        command.arg(self.member_at(member).data_dir());
+        Ok(String::from_utf8(output(command, "member promote-standby").await.map_err(anyhow::Error::msg)?)?)
     }
 
     fn block_dialling(&self, fault: u64, from: usize, to: usize) {

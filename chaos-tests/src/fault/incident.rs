@@ -8,6 +8,7 @@ use crate::history::Figures;
 pub(crate) const DIALLING: &str = "F-23";
 pub(crate) const SLOW_SNAPSHOT: &str = "F-38";
 pub(crate) const ROLLING_RENEWALS: &str = "F-48";
+pub(crate) const STANDBY: &str = "F-49";
 pub(crate) const ROLLBACK: &str = "F-63";
 pub(crate) const DAMAGED_FILE: &str = "F-66";
 pub(crate) const SLOW_SYNCS: &str = "F-67";
@@ -62,6 +63,8 @@ pub enum Incident {
         /// The delay of one sync.
         delay_ms: u64,
     },
+    /// A learner falls behind, all voters are killed, and the learner is promoted. Then the voters return beside it.
+    Standby,
 }
 
 /// A file of a data directory. The simulation has no files of RocksDB.
@@ -116,6 +119,7 @@ impl Incident {
             Incident::StaggeredStart | Incident::IsolatedStart => LONE_START,
             Incident::Sick { .. } => SICK,
             Incident::RollingRenewals { .. } => ROLLING_RENEWALS,
+            Incident::Standby => STANDBY,
         }
     }
 
@@ -131,7 +135,7 @@ impl Incident {
     }
 
     pub(crate) fn needs_learner(self) -> bool {
-        matches!(self, Incident::Sick { victims: Victims::Learner, .. })
+        matches!(self, Incident::Sick { victims: Victims::Learner, .. } | Incident::Standby)
     }
 
     pub(crate) fn stops_members(self) -> bool {

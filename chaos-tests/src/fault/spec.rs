@@ -150,6 +150,7 @@ pub const NAMES: &[(&str, &str)] = &[
     ("F-46", "REJECT after a forwarded write"),
     ("F-47", "preferred member reaches only the leader"),
     ("F-48", "rolling restart on slow disks"),
+    ("F-49", "standby promoted, and the old site returns"),
     ("F-50", "power cut"),
     ("F-52", "disk full"),
     ("F-55", "fsync fails"),

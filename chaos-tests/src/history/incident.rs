@@ -25,6 +25,10 @@ pub(crate) const DEADLINE: &str = "deadline/";
 pub(crate) const KEPT_LEASE: &str = "kept-lease/";
 /// By member: set when its data directory was replaced by an old copy.
 pub(crate) const ROLLED_BACK: &str = "rolled-back/";
+/// The [`Promoted`] standby, or why it was not promoted or did not serve.
+pub(crate) const PROMOTED: &str = "standby/promoted";
+/// The id of the standby after its promotion. It is among those of restored members.
+pub(crate) const PROMOTED_MEMBER: u64 = 1_999;
 /// Read by clients that have all endpoints, and choose one themselves.
 pub(crate) const ANY_ENDPOINT: &str = "any-endpoint";
 
@@ -52,4 +56,15 @@ pub(crate) struct KeptLease {
     pub(crate) key: String,
     /// Where the client renews and what the fault is, as the end of a sentence.
     pub(crate) when: String,
+}
+
+/// The revisions of a standby's promotion.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Promoted {
+    /// What it served as a learner, before it was killed.
+    pub(crate) served: i64,
+    /// What the command says that it had.
+    pub(crate) kept: i64,
+    /// What the command says that this became.
+    pub(crate) bumped: i64,
 }

@@ -30,4 +30,5 @@ pub use host::Host;
 pub(crate) use outcome::overall;
 pub use outcome::{Ran, Verdict, check_file, judge_history};
 pub use plan::Plan;
+pub(crate) use restore::output;
 pub use run_plan::{Options, replay_plan, run};

@@ -150,7 +150,7 @@ fn restore_command(
 }
 
 /// The standard output of a command that has to succeed.
-pub(super) async fn output(mut command: Command, name: &str) -> Result<Vec<u8>, String> {
+pub(crate) async fn output(mut command: Command, name: &str) -> Result<Vec<u8>, String> {
     let output = fairlead_task::spawn_blocking(move || command.output()).await.map_err(|error| error.to_string())?;
     let output = output.map_err(|error| format!("cannot run {name}: {error}"))?;
     match output.status.success() {

@@ -55,6 +55,7 @@ const SUBJECTS: &[(&str, &[u8])] = &[
     ("preferred-cut-off", &[43]),
     ("preferred-link-down", &[43]),
     ("rolling-renewals", &[45]),
+    ("standby", &[46]),
     ("clocks", &[30]),
     ("backup", &[14]),
     ("archive", &[14, 42]),

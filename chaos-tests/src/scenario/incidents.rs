@@ -75,6 +75,11 @@ pub(super) fn rolling_renewals(setting: &Setting) -> Plan {
     incidents("rolling-renewals", setting, [(0, Incident::RollingRenewals { leases: 100, delay_ms: 200 })])
 }
 
+/// Both sites run for longer than the old leader needs to call the standby again and again.
+pub(super) fn standby(setting: &Setting) -> Plan {
+    incidents("standby", setting, [(4_000, Incident::Standby)])
+}
+
 pub(super) fn slow_snapshot(setting: &Setting) -> Plan {
     let mut plan = incidents("slow-snapshot", setting, [(10_000, Incident::SlowSnapshot)]);
     plan.flags.extend(snapshots_often(setting));

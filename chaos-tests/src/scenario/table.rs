@@ -164,6 +164,7 @@ pub static ALL: &[Scenario] = &[
         "a rolling restart on slow disks, while one client renews 100 leases in turn",
         incidents::rolling_renewals,
     ),
+    planned("standby", "a learner is promoted after all voters are lost, and they return", incidents::standby),
 ];
 
 fn ack_before_sync(setting: &Setting) -> Plan {

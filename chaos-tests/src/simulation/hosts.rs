@@ -102,6 +102,10 @@ impl Hosts for Simulated {
         self.on_stage(member, move |stage| stage.member(member).swap_data()).await
     }
 
+    async fn promote_standby(&self, _: usize) -> Result<String> {
+        Err(anyhow!("the promotion of a standby needs real processes"))
+    }
+
     fn block_dialling(&self, _: u64, from: usize, to: usize) {
         self.network.block_dialling(from, to);
     }

@@ -255,6 +255,26 @@ fn archive_alerts_go_by_the_member_that_led_last() {
 }
 
 #[test]
+fn a_learner_fires_an_alert_when_it_stays_behind_and_a_voter_does_not() {
+    if !has_promtool() {
+        return;
+    }
+    let series = |name, at| format!(r#"etcd_server_{name}{{job="fairlead",instance="m{at}"}}"#);
+    let scrape = |applied: [u32; 3]| {
+        let roles = (0..3).map(|at| (series("is_learner", at), u8::from(at == 2).to_string()));
+        roles.chain((0..3).map(|at| (series("proposals_applied_total", at), applied[at].to_string()))).collect()
+    };
+    let expected = [
+        alerts(PHASE_MINUTES, "pending|firing", &[]),
+        alerts(PHASE_MINUTES + 2, "firing", &[]),
+        alerts(PHASE_MINUTES + 3, "firing", &[("FairleadLearnerBehind", 2)]),
+        alerts(2 * PHASE_MINUTES, "pending|firing", &[]),
+    ];
+    let phases = [[7, 7, 7], [9, 7, 7], [12, 7, 11]].map(scrape);
+    evaluate(&phases, &metrics([std::fs::read_to_string(RULES).unwrap().as_str()]), &expected);
+}
+
+#[test]
 fn staleness_alerts_fire_for_a_stale_cache_or_informer_but_not_for_quiet_events() {
     if !has_promtool() {
         return;

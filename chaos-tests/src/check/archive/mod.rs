@@ -35,13 +35,13 @@ pub(super) fn check(evidence: &Evidence<'_>) -> Verdict {
 }
 
 /// The last value of a register.
-fn noted<T: DeserializeOwned>(evidence: &Evidence<'_>, register: &str) -> Option<(Mark, T)> {
+pub(super) fn noted<T: DeserializeOwned>(evidence: &Evidence<'_>, register: &str) -> Option<(Mark, T)> {
     let write = evidence.registers.under(register).find(|(rest, _)| rest.is_empty())?.1.last()?;
     Some((write.invoked, serde_json::from_str(write.value?).ok()?))
 }
 
 /// The highest revision that a response showed before a time.
-fn acknowledged_before(evidence: &Evidence<'_>, at: u64) -> i64 {
+pub(super) fn acknowledged_before(evidence: &Evidence<'_>, at: u64) -> i64 {
     let responses = evidence.ops.iter().filter_map(|op| op.ok()).filter(|(mark, _)| mark.at < at);
     responses.map(|(_, response)| response.revision).max().unwrap_or(0)
 }

@@ -38,6 +38,8 @@ pub(crate) trait Hosts: Machines {
     async fn copy_data(&self, member: usize) -> Result<()>;
     /// Exchanges the data directory of a stopped member with its copy.
     async fn swap_data(&self, member: usize) -> Result<()>;
+    /// Runs `member promote-standby` on a stopped learner, and returns its output.
+    async fn promote_standby(&self, member: usize) -> Result<String>;
 
     /// Holds the packets, both ways, of the connections that `from` dials to `to`.
     fn block_dialling(&self, fault: u64, from: usize, to: usize);

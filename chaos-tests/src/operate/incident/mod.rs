@@ -12,6 +12,7 @@ mod rollback;
 mod rolling;
 mod sick;
 mod snapshot;
+mod standby;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -31,7 +32,7 @@ use crate::history::admin::{self, register};
 use crate::history::incident::{DEADLINE, Deadline, KEYS};
 use crate::history::{Answered, Figures, KeepAlive, Put, Range, Request};
 use crate::model::random::Random;
-use crate::traffic::etcd::{Seat, Session};
+use crate::traffic::etcd::{Seat, Session, Stage};
 use hosts::Hosts;
 
 /// How long an incident waits for the cluster to recover from earlier faults.
@@ -102,6 +103,7 @@ pub(super) async fn play(
         Incident::IsolatedStart => lone_start::isolated(&script).await,
         Incident::Sick { victims, sickness } => sick::play(&script, victims, sickness).await,
         Incident::RollingRenewals { leases, .. } => rolling::play(&script, leases, delay).await,
+        Incident::Standby => standby::play(&script).await,
     }
 }
 
@@ -143,6 +145,10 @@ impl Script<'_> {
     fn follower(&self) -> Result<usize> {
         ensure!(self.voters.len() > 2, "the incident needs three voters");
         self.random().pick(&self.peers(self.leader)).copied().context("there is no follower")
+    }
+
+    fn learner(&self) -> Result<usize> {
+        self.operator.seats.iter().position(|seat| seat.standing.get() == Stage::Joining).context("there is no learner")
     }
 
     fn session(&self, member: usize) -> Result<Session> {

@@ -18,7 +18,6 @@ use crate::fault::{Sickness, Victims, figures};
 use crate::history::incident::Deadline;
 use crate::history::{Compact, Delete, Figures, Put, Request, Revoke};
 use crate::operate::call::RETRY_AFTER;
-use crate::traffic::etcd::Stage;
 
 /// The TTL of the locks' leases, in election timeouts.
 const TTL_ELECTIONS: u32 = 4;
@@ -77,10 +76,7 @@ fn choose(script: &Script<'_>, victims: Victims) -> Result<Vec<usize>> {
     Ok(match victims {
         Victims::Leader => vec![script.leader],
         Victims::Follower => vec![first],
-        Victims::Learner => {
-            let learner = script.operator.seats.iter().position(|seat| seat.standing.get() == Stage::Joining);
-            vec![learner.context("there is no learner")?]
-        }
+        Victims::Learner => vec![script.learner()?],
         Victims::MajorityWithLeader => [&[script.leader], &followers[..half]].concat(),
         Victims::MajorityOfFollowers => followers[..=half].to_vec(),
     })

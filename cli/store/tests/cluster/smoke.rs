@@ -85,6 +85,40 @@ async fn a_planted_bug_in_restores_from_an_archive_is_found() -> anyhow::Result<
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promoted_standby_shares_nothing_with_the_old_site() -> anyhow::Result<()> {
+    use fairlead_chaos_tests::history::{Answer, Answered, Event, History, KeyValue, Outcome, Return};
+    let folder = tempfile::tempdir()?;
+    let history = play("standby", folder.path(), None).await?;
+    // Changes the standby's responses, which are those with a bumped revision.
+    let verdict = |change: fn(&mut Answered)| {
+        let mut events: Vec<_> = history.records().iter().map(|it| (it.at, it.event.clone())).collect();
+        for (_, event) in &mut events {
+            match event {
+                Event::Return(Return { outcome: Outcome::Ok(it), .. }) if it.revision > 1_000_000_000 => change(it),
+                _ => {}
+            }
+        }
+        let judged =
+            fairlead_chaos_tests::check::judge(&History::from_events(history.header().clone(), events).unwrap());
+        judged.into_iter().find(|it| it.checker == "standby").unwrap().verdict.to_string()
+    };
+    fn keys(response: &mut Answered, is_first: bool) -> Option<&mut Vec<KeyValue>> {
+        let Answer::Range(read) = &mut response.answer else { return None };
+        (read.kvs.iter().any(|it| it.mod_revision > 1_000_000_000) != is_first).then_some(&mut read.kvs)
+    }
+    assert_eq!(verdict(|_| {}), "valid (1 checked)");
+    assert!(verdict(|it| it.revision = 2).contains("which the old site has used"));
+    assert!(verdict(|it| drop(keys(it, true).map(Vec::pop))).contains("differs from the history"));
+    assert!(verdict(|it| drop(keys(it, false).map(Vec::pop))).contains("it has lost"));
+    let foreign = verdict(|it| {
+        let Some(keys) = keys(it, false) else { return };
+        keys.push(KeyValue { key: "incident/old".to_owned(), ..keys[0].clone() });
+    });
+    assert!(foreign.contains("only the old site was sent"), "{foreign}");
+    Ok(())
+}
+
 /// One round of `rejected-forward`, which has a DROP, a REJECT and a reset rule. Each has to stop packets.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_forwarded_put_is_applied_once_behind_a_rejecting_firewall() -> anyhow::Result<()> {

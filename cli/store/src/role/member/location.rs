@@ -3,7 +3,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use fairlead_store::config::Config;
 use fairlead_store::recovery::{Stopped, directory_flags};
+use fairlead_store::restore::Options;
+use fairlead_store::snapshot_file::Summary;
 
 use crate::etcd_flags::Connection;
 
@@ -36,6 +39,28 @@ impl Location {
             return Err(io::Error::new(io::ErrorKind::Unsupported, message));
         }
         Stopped::open(&self.data_dir, self.wal_dir.as_deref())
+    }
+
+    /// Restores `file` in place of the member, and says where its files went.
+    pub(crate) fn replace(
+        &self,
+        stopped: Stopped,
+        file: &Path,
+        config: &Config,
+        options: Options,
+    ) -> io::Result<Summary> {
+        let (summary, moved) = stopped.replace(file, config, options)?;
+        if moved.is_empty() {
+            let directory = self.data_dir.display();
+            eprintln!("warning: {directory} had no member to replace; unless its disk was lost, check --data-dir");
+        }
+        moved.iter().for_each(|path| eprintln!("moved the old files to {}", path.display()));
+        // A repair in the old cluster cannot be continued.
+        let journal = self.data_dir.join(JOURNAL);
+        if journal.exists() {
+            std::fs::remove_file(journal)?;
+        }
+        Ok(summary)
     }
 
     /// The flags that name this location in a command.

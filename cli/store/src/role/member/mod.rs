@@ -1,6 +1,6 @@
 //! `fairlead member`: replacing, repairing and recovering members. Exit status: 0 on success, 1 on failure, 2 for a wrong command line.
 
-mod alarms;
+pub(super) mod alarms;
 pub(super) mod etcdctl;
 pub(super) mod location;
 mod plan;
@@ -8,6 +8,7 @@ mod recover;
 mod repair;
 mod replace;
 mod salvage;
+mod standby;
 pub(super) mod survey;
 mod survivors;
 
@@ -30,17 +31,18 @@ enum Command {
     Repair(Box<repair::Args>),
     /// Compare the survivors of a lost quorum, and print how to continue. Changes nothing.
     Recover(Box<recover::Args>),
+    /// Make a stopped learner a cluster of its own, with a bumped revision, after the site of its voters is lost.
+    PromoteStandby(Box<standby::Args>),
 }
 
 pub(crate) fn run(args: &Args) -> ExitCode {
-    let command = async {
-        match &args.command {
-            Command::Replace(args) => replace::run(args).await,
-            Command::Repair(args) => repair::run(args).await,
-            Command::Recover(args) => recover::run(args).await,
-        }
-    };
-    match runtime("member").and_then(|runtime| runtime.block_on(command)) {
+    let result = runtime("member").and_then(|runtime| match &args.command {
+        Command::Replace(args) => runtime.block_on(replace::run(args)),
+        Command::Repair(args) => runtime.block_on(repair::run(args)),
+        Command::Recover(args) => runtime.block_on(recover::run(args)),
+        Command::PromoteStandby(args) => standby::run(args, &runtime),
+    });
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             complain(format_args!("{error:#}"));

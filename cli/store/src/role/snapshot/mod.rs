@@ -20,6 +20,7 @@ use std::process::ExitCode;
 use fairlead_store::archive::{Keys, unpack_backup};
 
 pub(crate) use output::{Column, Form, print};
+pub(crate) use source::Scratch;
 
 /// Saves, verifies or restores a snapshot.
 #[derive(Debug, clap::Args)]
@@ -84,9 +85,15 @@ pub(crate) fn unpack(path: &Path) -> std::io::Result<Option<tempfile::TempPath>>
     unpack_backup(path, &path.to_string_lossy(), &keys(None)?, &mut || Ok(std::env::temp_dir()))
 }
 
+impl Snapshot {
+    pub(crate) fn execute(&self, mut out: &mut dyn Write) -> anyhow::Result<()> {
+        self.command.execute(self.write_out, self.key_file.as_deref(), &mut out)
+    }
+}
+
 /// Runs the role.
 pub(crate) fn run(snapshot: &Snapshot) -> ExitCode {
-    exit_code(snapshot.command.execute(snapshot.write_out, snapshot.key_file.as_deref(), &mut std::io::stdout().lock()))
+    exit_code(snapshot.execute(&mut std::io::stdout().lock()))
 }
 
 /// Prints the error, if there is one.

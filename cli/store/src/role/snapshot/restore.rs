@@ -17,7 +17,7 @@ use fairlead_store::snapshot_file::Summary;
 use serde_json::json;
 
 use super::source::{PointFlags, Scratch, Source, describe};
-use crate::role::member::location::{JOURNAL, Location};
+use crate::role::member::location::Location;
 
 /// Flags.
 #[derive(Debug, clap::Args)]
@@ -105,9 +105,11 @@ pub(crate) fn run(flags: &Restore, keys: &Keys, out: &mut impl Write) -> Result<
     let ids = initial_ids(&config);
     let (file, extracted) = match Source::open(&flags.file, keys, &mut scratch)? {
         Source::File(file) if flags.point.point() == Point::Newest && flags.point.timeline.is_none() => {
-            if flags.bump_above.is_some() {
+            if let Some(newest) = flags.bump_above {
                 let revision = fairlead_store::backup::verify(&file).with_context(failed)?.header.revision;
-                options.bump_revision = bump(flags, revision, replaced_revision(flags, &config)?, ids.len());
+                let replaced = replaced_revision(flags, &config)?;
+                warn_of_higher(replaced, newest);
+                options.bump_revision = bump(flags, revision, replaced, ids.len());
             }
             (file, None)
         }
@@ -210,14 +212,19 @@ fn replaced_revision(flags: &Restore, config: &Config) -> Result<i64> {
     Ok(revision.unwrap_or(0))
 }
 
+fn warn_of_higher(replaced: i64, newest: i64) {
+    if replaced > newest {
+        eprintln!("warning: the replaced member had revision {replaced}, and the source ends at {newest}");
+    }
+}
+
 /// The log shows the writes that a killed member has not flushed.
 fn warn_of_newer(flags: &Restore, config: &Config, replaced: i64, newest: &Extracted) -> Result<()> {
     let location = Location::new(&config.data_dir, config.wal_dir.as_deref());
     let entries = if flags.replace { location.open()?.last_index() } else { 0 };
     let beyond = newest.position.map_or(0, |it| entries.saturating_sub(it.entry));
-    if replaced > newest.revision {
-        eprintln!("warning: the replaced member had revision {replaced}, and the source ends at {}", newest.revision);
-    } else if beyond > 0 {
+    warn_of_higher(replaced, newest.revision);
+    if replaced <= newest.revision && beyond > 0 {
         eprintln!(
             "warning: the replaced member's log has {beyond} entries beyond the source's end; any writes in them are not restored"
         );
@@ -252,16 +259,5 @@ fn restore(flags: &Restore, file: &Path, config: &Config, options: Options) -> R
          and this command may have run before. To keep its newer writes, salvage it again",
         stopped.last_index()
     );
-    let (summary, moved) = stopped.replace(file, config, options)?;
-    if moved.is_empty() {
-        let directory = location.data_dir.display();
-        eprintln!("warning: {directory} had no member to replace; unless its disk was lost, check --data-dir");
-    }
-    moved.iter().for_each(|path| eprintln!("moved the old files to {}", path.display()));
-    // A repair in the old cluster cannot be continued.
-    let journal = location.data_dir.join(JOURNAL);
-    if journal.exists() {
-        std::fs::remove_file(journal)?;
-    }
-    Ok(summary)
+    Ok(location.replace(stopped, file, config, options)?)
 }

@@ -53,24 +53,24 @@ fn patient(destination: &Destination) -> Destination {
 }
 
 /// A private directory for large temporary files, which is created when it is first needed.
-pub(super) struct Scratch {
+pub(crate) struct Scratch {
     near: Option<PathBuf>,
     directory: Option<TempDir>,
 }
 
 impl Scratch {
     /// In `TMPDIR`, else beside `near` or in it if it is on a disk of its own, else in /var/tmp: /tmp is often in memory.
-    pub(super) fn new(near: Option<&Path>) -> Scratch {
+    pub(crate) fn new(near: Option<&Path>) -> Scratch {
         Scratch { near: near.and_then(|path| std::path::absolute(path).ok()), directory: None }
     }
 
-    pub(super) fn path(&mut self) -> Result<&Path> {
+    pub(crate) fn path(&mut self) -> Result<&Path> {
         let directory = self.directory.take().map_or_else(|| self.create(), Ok)?;
         Ok(self.directory.insert(directory).path())
     }
 
     /// Adds the way on to an error about a full disk.
-    pub(super) fn explain(&self, error: anyhow::Error) -> anyhow::Error {
+    pub(crate) fn explain(&self, error: anyhow::Error) -> anyhow::Error {
         let is_full = ["no space", "quota exceeded"].iter().any(|it| format!("{error:#}").to_lowercase().contains(it));
         match self.directory.as_ref().and_then(|it| it.path().parent()).filter(|_| is_full) {
             Some(parent) => error.context(format!(

@@ -8,6 +8,7 @@ mod quorum;
 mod recover;
 mod replace;
 mod salvage;
+mod standby;
 mod systemd;
 
 use std::process::Stdio;

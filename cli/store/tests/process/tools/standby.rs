@@ -1,0 +1,51 @@
+//! `fairlead member promote-standby`. The chaos scenario `standby` has the return of the old site.
+
+use fairlead_etcd_client::{Credentials, kv, pb};
+
+use super::{cluster, etcdctl, eventually, run, shell, url};
+
+const PROMOTE: &str = "member promote-standby --data-dir=d --wal-dir=w";
+
+#[tokio::test]
+async fn a_standby_is_promoted_once_and_only_when_its_voters_are_confirmed_to_be_stopped() {
+    let [mut voter, mut standby] = cluster::<2>();
+    for node in [&mut voter, &mut standby] {
+        node.add("--data-dir=d --wal-dir=w --log-segment-bytes=1MiB --bcrypt-cost=4");
+    }
+    voter.add(&format!("--initial-cluster=m0={}", url(voter.peer_port)));
+    voter.start().await;
+    voter.client().member_add(vec![url(standby.peer_port)], true).await.unwrap();
+    standby.add("--initial-cluster-state=existing");
+    standby.start().await;
+    let endpoint = format!("--endpoints={}", url(voter.client_port));
+    let lease = etcdctl(&format!("{endpoint} lease grant 600")).await.split(' ').nth(1).unwrap().to_owned();
+    for command in [&format!("put kept value --lease={lease}"), "user add root:secret", "auth enable"] {
+        etcdctl(&format!("{endpoint} {command}")).await;
+    }
+    let applied = "etcd_server_proposals_applied_total";
+    assert!(eventually(async || standby.metrics().await.sum(applied) == voter.metrics().await.sum(applied)).await);
+
+    let (confirmed, root) = (format!("{PROMOTE} --old-site-is-stopped"), Credentials::new("root", "secret"));
+    run(&standby, &confirmed, 1, "a running member uses").await;
+    standby.kill().await;
+    let lost = voter.client().with_credentials(root.clone()).put(kv::put("lost", "value")).await.unwrap();
+    run(&standby, &confirmed, 1, "the voter \"m0\" runs").await;
+    voter.kill().await;
+    run(&voter, &confirmed, 1, "only voter").await;
+    run(&standby, "member promote-standby --data-dir=d --old-site-is-stopped", 1, "--wal-dir").await;
+    run(&standby, "member promote-standby --data-dir=typo --old-site-is-stopped", 1, "has no member").await;
+    let printed = run(&standby, PROMOTE, 1, "add --old-site-is-stopped").await;
+    assert!(printed.contains("acknowledged after revision 2,"), "{printed}");
+    assert_eq!(shell(&standby, "ls -d d/member*").await, "d/member\n");
+    run(&standby, &confirmed, 0, "revision 2 is now").await;
+    run(&standby, &confirmed, 1, "as after a promotion").await;
+
+    standby.start().await;
+    let client = standby.client().with_credentials(root);
+    let kept = client.range(kv::key("kept")).await.unwrap();
+    assert_eq!(format!("{:016x}", kept.kvs[0].lease), lease);
+    assert_eq!(client.range(kv::key("lost")).await.unwrap().count, 0);
+    let seen = pb::RangeRequest { revision: lost.header.unwrap().revision, ..kv::key("kept") };
+    assert!(client.range(seen).await.unwrap_err().to_string().contains("compacted"));
+    assert!(standby.client().put(kv::put("anonymous", "value")).await.is_err());
+}
