@@ -20,6 +20,8 @@ enum Command {
     Demo(demo::Args),
     /// Inject faults into a store under load and check its guarantees.
     Chaos(chaos::Chaos),
+    /// Found a cluster or run a member in a pod of the Helm chart.
+    Pod(super::pod::Args),
     /// Print the version, the commit, the API levels, and the format versions.
     Version(version::Args),
 }
@@ -33,6 +35,7 @@ pub fn run(args: Vec<OsString>, versions: &Version) -> ExitCode {
                 Command::Tool(tool) => tool.run(),
                 Command::Demo(args) => demo::run(&args, Box::new(demo::StoreAlone)),
                 Command::Chaos(args) => chaos::run(&args),
+                Command::Pod(args) => super::pod::run(&args),
                 Command::Version(args) => version::run(&args, versions),
             }
         }

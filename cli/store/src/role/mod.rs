@@ -5,6 +5,7 @@ mod doctor;
 pub mod etcd;
 pub mod etcdutl;
 mod member;
+mod pod;
 pub mod process;
 mod snapshot;
 pub mod store;

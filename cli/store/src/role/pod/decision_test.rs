@@ -210,3 +210,18 @@ fn shrinking_keeps_members_that_run_elsewhere() {
         Shrink::Unsafe
     );
 }
+
+#[test]
+fn shrinking_needs_a_quorum_and_every_pod_that_stays() {
+    let member = |at: usize, has_quorum| Pod::Member { cluster: 1, id: at as u64, has_quorum, last: (1, 1) };
+    let members = Vec::from_iter((0..5).map(|pod| Listed { id: pod as u64, pod: Some(pod), is_learner: false }));
+    let listing = Some(Listing { cluster: 1, members });
+    let mut view = View { size: 3, pods: std::array::from_fn(|at| member(at, true)), listing };
+    assert_eq!(shrink(&view), Shrink::Remove(3));
+    view.pods[1] = Pod::Silent;
+    assert_eq!(shrink(&view), Shrink::Unsafe);
+    (view.pods, view.listing) = (std::array::from_fn(|at| member(at, false)), None);
+    assert_eq!(shrink(&view), Shrink::Unsafe);
+    view.pods[3..].fill(Pod::Silent);
+    assert_eq!(shrink(&view), Shrink::Done, "an upgrade that does not shrink needs no quorum");
+}
