@@ -46,7 +46,8 @@ impl Periods {
                 }
                 lessor.age_for(now, valid_for);
             }
-            _ if is_new => lessor.age_for(now, Duration::ZERO),
+            // The clock also runs from the start of the process until its first limit.
+            _ if is_new || lessor.is_ageing(now) => lessor.age_for(now, Duration::ZERO),
             _ => {}
         }
     }

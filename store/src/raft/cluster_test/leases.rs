@@ -45,6 +45,33 @@ async fn a_lease_outlives_a_lost_quorum_within_one_term_and_then_expires() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_lease_ages_under_a_new_leader_that_is_heard_but_cannot_commit() {
+    for is_restarted in [false, true] {
+        let mut cluster = Cluster::simulated(3);
+        let old = cluster.start(0..3).await;
+        cluster.grant(old, 1, 5).await;
+        sleep(2_000 * MS).await;
+        let others = [(old + 1) % 3, (old + 2) % 3];
+        cluster.links().held_appends = (0..3).collect();
+        cluster.stop(old).await;
+        for member in others.into_iter().filter(|_| is_restarted) {
+            cluster.stop(member).await;
+            cluster.launch(member).await.unwrap();
+        }
+        sleep(20_000 * MS).await;
+        cluster.leader(others).await;
+        cluster.links().held_appends.clear();
+        sleep(3_000 * MS).await;
+        assert_eq!(cluster.renew(others[0], 1).await, 5, "restarted: {is_restarted}");
+        sleep(5_500 * MS).await;
+        assert!(!cluster.has_lease(others[0], 1).await);
+        for member in others {
+            cluster.stop(member).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lease_outlives_a_pause_of_the_only_member() {
     let mut cluster = Cluster::simulated(1);
     cluster.start(0..1).await;

@@ -1,9 +1,10 @@
 //! Leadership as leases need it: the term that this member leads, a proof of it, and the requests behind that proof.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -14,6 +15,7 @@ use crate::member::version;
 use crate::planted::{self, NamedBug};
 use crate::raft::base::consensus::{LeaseTime, Unserved};
 use crate::raft::base::trace::Trace;
+use crate::raft::base::types::term_of;
 use crate::raft::leadership::Leadership;
 use crate::raft::leadership::fitness::monitor::Sample;
 use crate::raft::peers::Forwarded;
@@ -36,6 +38,8 @@ pub(crate) struct Leases {
     writes: Arc<Writes>,
     /// Each renewal that waits for the log holds a clone.
     waiting_renewals: Arc<()>,
+    /// Since when this member leads without having applied an entry of its term.
+    first_entry_awaited: Mutex<Option<Instant>>,
 }
 
 #[tonic::async_trait]
@@ -74,7 +78,15 @@ impl Leases {
         reads: Arc<Reads>,
         writes: Arc<Writes>,
     ) -> Self {
-        Self { replica, peers, leadership, reads, writes, waiting_renewals: Arc::default() }
+        Self {
+            replica,
+            peers,
+            leadership,
+            reads,
+            writes,
+            waiting_renewals: Arc::default(),
+            first_entry_awaited: Mutex::default(),
+        }
     }
 
     /// Takes in a sample of this member's fitness.
@@ -85,15 +97,27 @@ impl Leases {
         let me = self.replica.me;
         // Such a renewal also holds up the later ones of its stream. Leases do not restart for it: a slow disk would keep them for ever.
         let is_blocked = problem == Some(Problem::Sync) && Arc::strong_count(&self.waiting_renewals) > 1;
+        let is_stuck = self.is_stuck_before_first_entry();
         let service = match self.leadership.live_leader() {
             Some(leader) if leader != me => Service::Elsewhere(leader),
-            Some(_) if self.leadership.leads() && problem < Some(Problem::Apply) => {
+            Some(_) if self.leadership.leads() && !is_stuck && problem < Some(Problem::Apply) => {
                 let valid_for = if is_blocked { Duration::ZERO } else { valid_for };
                 Service::Here { me, valid_for, may_note: self.may_note() }
             }
             _ => Service::Interrupted,
         };
         periods.sample(&mut self.replica.tables.lessor.lock().expect("no holder panics"), service, Instant::now());
+    }
+
+    /// Whether this member has led for an election timeout, which a promotion adds to each lease, without applying an entry of its
+    /// term. Until it has, it confirms no renewal. That takes long if its quorum needs a snapshot first.
+    fn is_stuck_before_first_entry(&self) -> bool {
+        let applied = self.replica.raft.metrics().borrow_watched().last_applied;
+        let term = *self.leadership.leading().borrow();
+        let waits = term.is_some() && applied.map(|id| term_of(&id)) < term;
+        let mut since = self.first_entry_awaited.lock().expect("no holder panics");
+        *since = waits.then(|| since.unwrap_or_else(Instant::now));
+        since.is_some_and(|since| since.elapsed() >= self.replica.timing.election)
     }
 
     /// Whether all members know notes of idle leases. A founder that has never started keeps the cluster version down.
