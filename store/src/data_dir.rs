@@ -15,6 +15,7 @@
 
 pub(crate) mod identity;
 pub(crate) mod log_dir;
+mod occupant;
 
 use std::fs::{self, File};
 use std::io;
@@ -27,6 +28,8 @@ use crate::engine::rocks::DAMAGE_NOTE;
 use crate::integrity::{self, Part, Problem, Reading};
 use crate::member::{cluster_id, member_id};
 use crate::raft::Joined;
+
+pub use occupant::{Occupant, has_log, occupant};
 
 /// The form of IDENTITY that this binary writes.
 pub(crate) const FORMAT: u32 = 1;

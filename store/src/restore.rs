@@ -2,7 +2,7 @@
 //!
 //! Every member of the new cluster is restored from the same file with the same `--initial-cluster`, and so starts with
 //! the same state, at the same log position. Promises: keys, revisions, leases, compaction and auth are as in the snapshot;
-//! old members, removed ids, alarms and the old raft position are gone; a directory that holds anything is never touched, and a failed
+//! old members, removed ids, alarms and the old raft position are gone; a directory with a member or with foreign files is never touched, and a failed
 //! restore leaves nothing behind. Source: etcd `etcdutl/snapshot/v3_snapshot.go`.
 
 use std::fs;
@@ -76,6 +76,9 @@ const UNFINISHED_CHANGES: [&[u8]; 2] = [meta::DOWNGRADE, meta::MEMBER_CHANGE];
 
 /// The keys of `Family::Meta`, as [from, to), for the members that the old cluster had removed.
 const REMOVED_IDS: (&[u8], &[u8]) = (b"removed/", b"removed0");
+
+/// Of the directories in which `member repair` and a restore with `--replace` leave old files. No start reads them.
+const SET_ASIDE_PREFIXES: [&str; 4] = ["member.damaged-", "member.old-", "log.damaged-", "log.old-"];
 
 /// A restore reads little twice, and would only fill a member's cache.
 const BLOCK_CACHE_BYTES: usize = 8 << 20;
@@ -173,8 +176,10 @@ fn load(snapshot: &Path, form: Form, engine: &dyn Engine, options: Options) -> R
 
 /// What a new file system has, and what is left of a data directory without its `member`.
 fn holds_no_data(entry: &fs::DirEntry) -> bool {
-    let is_scratch = entry.file_name().to_string_lossy().starts_with(crate::archive::SCRATCH_PREFIX);
-    is_scratch
+    let name = entry.file_name().to_string_lossy().into_owned();
+    name.starts_with(crate::archive::SCRATCH_PREFIX)
+        || migration::is_original(&name)
+        || SET_ASIDE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         || entry.file_name() == "lost+found"
         || (entry.file_name() == data_dir::ETCD_GUARD && entry.path().is_file())
 }

@@ -2,9 +2,8 @@
 //! the time allowed for an orderly end.
 //!
 //! A thread of its own listens, so that a runtime that hangs can still be told to end.
-//! The exit status afterwards is 128 + the signal's number (143, 130), which is what a shell shows
-//! for etcd, whose process dies of the re-raised signal. Ours exits with the number instead: raising a signal with its
-//! default action needs unsafe code. A systemd unit counts 143 as a failure, so under one the store exits with 0.
+//! Afterwards the store dies of the signal, as etcd does, or exits with 0 (see `Ending`). The other roles exit with 128 + the
+//! signal's number (143, 130), which is also what a shell shows for a death by the signal.
 //! Source: etcd `pkg/osutil/interrupt_unix.go`.
 
 use std::io;
@@ -15,14 +14,25 @@ use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
+/// How the process ends after a signal, also if it is ended early.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Ending {
+    /// With 128 + the signal's number.
+    #[default]
+    Status,
+    /// With status 0.
+    Success,
+    /// By the signal's default action. The kernel does not let the first process of a container end so.
+    Signal,
+}
+
 /// The request to end, once it has come.
 #[derive(Debug, Clone, Default)]
 pub struct Shutdown {
     token: CancellationToken,
     /// The exit status that the first signal asks for; 0 while none has come.
     status: Arc<AtomicU8>,
-    /// Whether a signal ends the process with status 0 instead.
-    exits_with_zero: bool,
+    ending: Ending,
 }
 
 impl Shutdown {
@@ -31,12 +41,12 @@ impl Shutdown {
     /// # Errors
     /// When the thread or a handler cannot be set up.
     pub fn listen(longest: Duration) -> io::Result<Shutdown> {
-        Shutdown::listen_with(longest, false)
+        Shutdown::listen_with(longest, Ending::Status)
     }
 
-    /// As [`Shutdown::listen`]. With `exits_with_zero` the status after a signal is 0, also if the process is ended early.
-    pub(crate) fn listen_with(longest: Duration, exits_with_zero: bool) -> io::Result<Shutdown> {
-        let shutdown = Shutdown { exits_with_zero, ..Shutdown::default() };
+    /// As [`Shutdown::listen`], with another ending.
+    pub(crate) fn listen_with(longest: Duration, ending: Ending) -> io::Result<Shutdown> {
+        let shutdown = Shutdown { ending, ..Shutdown::default() };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let guard = runtime.enter();
         let signals = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
@@ -51,7 +61,7 @@ impl Shutdown {
     async fn wait(self, mut signals: (Signal, Signal), longest: Duration) {
         let (name, status) = next(&mut signals).await;
         tracing::info!(signal = name, "received signal; shutting down");
-        let status = if self.exits_with_zero { 0 } else { status };
+        let status = if self.ending == Ending::Success { 0 } else { status };
         self.status.store(status, Ordering::Relaxed);
         self.token.cancel();
         tokio::select! {
@@ -59,7 +69,22 @@ impl Shutdown {
             () = tokio::time::sleep(longest) => tracing::error!("graceful shutdown timed out; exiting"),
         }
         crate::telemetry::flush();
-        std::process::exit(i32::from(status));
+        std::process::exit(i32::from(self.finish()));
+    }
+
+    /// Ends the process by the signal that has come, with [`Ending::Signal`]. Otherwise returns the status to exit with.
+    pub(crate) fn finish(&self) -> u8 {
+        use nix::sys::signal::{SigHandler, Signal, raise, signal};
+        let status = self.exit_status();
+        if let (Ending::Signal, Ok(received)) = (self.ending, Signal::try_from(i32::from(status) - 128)) {
+            crate::telemetry::flush();
+            // SAFETY: the default action runs no code of this process, and the previous handler is not used.
+            #[allow(unsafe_code, reason = "tokio cannot remove its handler")]
+            let reset = unsafe { signal(received, SigHandler::SigDfl) };
+            // If that fails or the signal is blocked, the status has to do.
+            reset.and_then(|_| raise(received)).ok();
+        }
+        status
     }
 
     /// Cancelled by the first signal.

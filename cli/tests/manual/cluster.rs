@@ -22,7 +22,7 @@ impl Cluster {
         self.machines.run(machine, &self.configure);
         // With the default, a machine that stalls for a second can cause an election, which fails requests.
         self.machines
-            .run(machine, "printf 'heartbeat-interval: 300\\nelection-timeout: 3000\\n' >>/etc/fairlead/store.yml");
+            .run(machine, "printf 'heartbeat-interval: 300\\nelection-timeout: 3000\\nunsafe-no-fsync: true\\n' >>/etc/fairlead/store.yml");
     }
 
     fn start_three(&mut self) {

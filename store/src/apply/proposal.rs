@@ -19,6 +19,8 @@ const AUTH: u8 = 12;
 const CLUSTER: u8 = 13;
 const STAMPED: u8 = 14;
 const ONCE: u8 = 15;
+/// An auth change with a grant by etcd's rule. Under [`AUTH`], an older release would skip it and diverge; at this kind it exits.
+const ETCD_GRANT: u8 = 18;
 
 /// One request in a log entry.
 #[derive(Clone, Debug, PartialEq)]
@@ -77,6 +79,7 @@ impl Proposal {
         match self {
             Proposal::Command(Command::Txn(txn)) if txn::is_deep(txn) => version::OPERATIONS,
             Proposal::Command(_) => version::FIRST,
+            Proposal::Auth(change) if change.is_etcd_grant() => version::ETCD_GRANT,
             Proposal::Stamped(..) | Proposal::Auth(_) => version::OPERATIONS,
             Proposal::Cluster(change) => change.version_needed(),
             Proposal::Once(..) => version::REQUEST_IDS,
@@ -108,6 +111,7 @@ impl Proposal {
                     None => command.encode(out),
                 }
             }
+            Proposal::Auth(change) if change.is_etcd_grant() => encode_message(ETCD_GRANT, change, out),
             Proposal::Auth(change) => encode_message(AUTH, change, out),
             Proposal::Cluster(change) => encode_message(CLUSTER, change, out),
         }
@@ -116,7 +120,7 @@ impl Proposal {
     /// Reads one proposal from the front of `buf`.
     pub(crate) fn decode(buf: &mut Bytes) -> Result<Proposal, Error> {
         match buf.first() {
-            Some(&AUTH) => decode_message(buf).map(Proposal::Auth),
+            Some(&(AUTH | ETCD_GRANT)) => decode_message(buf).map(Proposal::Auth),
             Some(&CLUSTER) => decode_message(buf).map(Proposal::Cluster),
             Some(&STAMPED) => decode_stamped(split_body(buf)?.1).ok_or(Error::Body(STAMPED)),
             Some(&ONCE) => decode_once(split_body(buf)?.1).ok_or(Error::Body(ONCE)),

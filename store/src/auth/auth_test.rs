@@ -280,8 +280,8 @@ fn a_certificate_identifies_no_user_through_the_gateway() {
 fn a_clear_password_in_etcds_log_is_hashed_alike_on_every_member_and_never_shown() {
     let request = pb::AuthUserAddRequest { name: "u".into(), password: "in clear".into(), ..Default::default() };
     let clear = Change::new(None, Operation::UserAdd(request));
-    let imported = Change::from_etcd(clear.encode_to_vec().into()).unwrap().unwrap();
-    assert_eq!(Change::from_etcd(clear.encode_to_vec().into()), Ok(Some(imported.clone())));
+    let imported = Change::from_etcd(clear.encode_to_vec().into(), false).unwrap().unwrap();
+    assert_eq!(Change::from_etcd(clear.encode_to_vec().into(), false), Ok(Some(imported.clone())));
     let Some(Operation::UserAdd(added)) = &imported.operation else { panic!("{imported:?}") };
     let hash = base64::engine::general_purpose::STANDARD.decode(&added.hashed_password).unwrap();
     assert!(added.password.is_empty() && bcrypt::verify("in clear", str::from_utf8(&hash).unwrap()).unwrap());

@@ -1,6 +1,6 @@
 //! A change of auth as it is in the log.
 //!
-//! The field numbers are those of etcd's `InternalRaftRequest`, except for [`Login`].
+//! The field numbers are those of etcd's `InternalRaftRequest`, except for [`Login`] and [`Operation::EtcdGrant`].
 
 use std::fmt;
 
@@ -18,7 +18,10 @@ use super::{Identity, passwords};
 pub(crate) struct Change {
     #[prost(message, optional, tag = "100")]
     header: Option<Header>,
-    #[prost(oneof = "Operation", tags = "1000, 1011, 1100, 1101, 1103, 1104, 1105, 1200, 1201, 1203, 1204, 2000")]
+    #[prost(
+        oneof = "Operation",
+        tags = "1000, 1011, 1100, 1101, 1103, 1104, 1105, 1200, 1201, 1203, 1204, 2000, 2001"
+    )]
     pub(super) operation: Option<Operation>,
 }
 
@@ -61,6 +64,9 @@ pub(crate) enum Operation {
     RoleRevokePermission(pb::AuthRoleRevokePermissionRequest),
     #[prost(message, tag = "2000")]
     Login(Login),
+    /// A grant from etcd's log whose effect there differs from that of `RoleGrantPermission`.
+    #[prost(message, tag = "2001")]
+    EtcdGrant(pb::AuthRoleGrantPermissionRequest),
 }
 
 /// Registers a simple token on every member.
@@ -86,17 +92,18 @@ impl Change {
         Change { header, operation: Some(operation) }
     }
 
-    /// The change in an encoded `InternalRaftRequest` of etcd's log, if it holds one. Blocks to hash a password of etcd 3.4.
-    pub(crate) fn from_etcd(request: Bytes) -> Result<Option<Change>, prost::DecodeError> {
+    /// The change in an encoded `InternalRaftRequest` of etcd's log, if it holds one. Blocks to hash a password of etcd 3.4,
+    /// which hashes at apply and knows no `hashed_password`.
+    pub(crate) fn from_etcd(request: Bytes, is_3_4: bool) -> Result<Option<Change>, prost::DecodeError> {
         let mut change = Change::decode(request)?;
         let (name, password, hashed) = match &mut change.operation {
-            None | Some(Operation::Login(_)) => return Ok(None),
+            None | Some(Operation::Login(_) | Operation::EtcdGrant(_)) => return Ok(None),
             Some(Operation::UserAdd(r)) => (&r.name, &mut r.password, &mut r.hashed_password),
             Some(Operation::UserChangePassword(r)) => (&r.name, &mut r.password, &mut r.hashed_password),
             Some(_) => return Ok(Some(change)),
         };
         let password = std::mem::take(password);
-        if hashed.is_empty() && !password.is_empty() {
+        if is_3_4 || (hashed.is_empty() && !password.is_empty()) {
             // Every member that imports the entry must arrive at the same record.
             let request_id = change.header.as_ref().map_or(0, |header| header.request_id);
             let digest = Sha256::new().chain_update(request_id.to_be_bytes()).chain_update(name).finalize();
@@ -109,6 +116,10 @@ impl Change {
     /// The name of its operation.
     pub(crate) fn name(&self) -> &'static str {
         self.operation.as_ref().map_or("unknown", Operation::name)
+    }
+
+    pub(crate) fn is_etcd_grant(&self) -> bool {
+        matches!(self.operation, Some(Operation::EtcdGrant(_)))
     }
 
     pub(super) fn identity(&self) -> Option<Identity> {
@@ -129,7 +140,7 @@ impl Operation {
             Operation::UserRevokeRole(_) => "AuthUserRevokeRole",
             Operation::RoleAdd(_) => "AuthRoleAdd",
             Operation::RoleDelete(_) => "AuthRoleDelete",
-            Operation::RoleGrantPermission(_) => "AuthRoleGrantPermission",
+            Operation::RoleGrantPermission(_) | Operation::EtcdGrant(_) => "AuthRoleGrantPermission",
             Operation::RoleRevokePermission(_) => "AuthRoleRevokePermission",
             Operation::Login(_) => "Authenticate",
         }
@@ -149,7 +160,7 @@ impl fmt::Debug for Operation {
             Operation::UserRevokeRole(r) => out.field(&r.name).field(&r.role),
             Operation::RoleAdd(r) => out.field(&r.name),
             Operation::RoleDelete(r) => out.field(&r.role),
-            Operation::RoleGrantPermission(r) => out.field(&r.name).field(&r.perm),
+            Operation::RoleGrantPermission(r) | Operation::EtcdGrant(r) => out.field(&r.name).field(&r.perm),
             Operation::RoleRevokePermission(r) => out.field(&r.role).field(&r.key).field(&r.range_end),
             Operation::Login(login) => out.field(&login.name),
         }

@@ -68,7 +68,8 @@ fn plan<'a>(state: &State, operation: &'a Operation) -> Result<Edit<'a>, Error> 
         Operation::RoleAdd(r) if state.role(r.name.as_bytes()).is_ok() => Err(Error::RoleExists),
         Operation::RoleAdd(r) => Ok(Edit::PutRole(authpb::Role { name: r.name.clone().into(), ..Default::default() })),
         Operation::RoleDelete(r) => state.role(r.role.as_bytes()).map(|_| Edit::DeleteRole(&r.role)),
-        Operation::RoleGrantPermission(r) => with_permission(state, r).map(Edit::PutRole),
+        Operation::RoleGrantPermission(r) => with_permission(state, r, Update::All).map(Edit::PutRole),
+        Operation::EtcdGrant(r) => with_permission(state, r, Update::First).map(Edit::PutRole),
         Operation::RoleRevokePermission(r) => {
             let mut role = state.role(r.role.as_bytes())?.clone();
             let removed = remove(&mut role.key_permission, |p| p.key == r.key && p.range_end == r.range_end);
@@ -121,7 +122,19 @@ fn with_role(state: &State, r: &pb::AuthUserGrantRoleRequest) -> Result<Edit<'st
     Ok(Edit::PutUser(user))
 }
 
-fn with_permission(state: &State, r: &pb::AuthRoleGrantPermissionRequest) -> Result<authpb::Role, Error> {
+/// Which of a role's permissions on the key of a grant it may update.
+#[derive(Clone, Copy)]
+pub(super) enum Update {
+    All,
+    /// etcd's rule: if the first has another range, the grant adds a permission, also beside an equal one.
+    First,
+}
+
+pub(super) fn with_permission(
+    state: &State,
+    r: &pb::AuthRoleGrantPermissionRequest,
+    update: Update,
+) -> Result<authpb::Role, Error> {
     let authpb::Permission { perm_type, key, range_end } = r.perm.as_ref().ok_or(Error::PermissionNotGiven)?;
     let has_keys = matches!(range_end[..], [] | [0]) || key < range_end;
     if key.is_empty() || !has_keys {
@@ -129,7 +142,10 @@ fn with_permission(state: &State, r: &pb::AuthRoleGrantPermissionRequest) -> Res
     }
     let mut role = state.role(r.name.as_bytes())?.clone();
     let (permissions, mut updated) = (&mut role.key_permission, false);
-    for existing in permissions.iter_mut().filter(|p| p.key == key && p.range_end == range_end) {
+    let candidates = if matches!(update, Update::First) { 1 } else { usize::MAX };
+    for existing in
+        permissions.iter_mut().filter(|p| p.key == key).take(candidates).filter(|p| p.range_end == range_end)
+    {
         (existing.perm_type, updated) = (*perm_type, true);
     }
     if !updated {

@@ -63,6 +63,18 @@ impl Backend {
         Ok(backend)
     }
 
+    /// Such as `3.4.0`; empty if the database names none.
+    pub(super) fn cluster_version(&mut self) -> Result<Bytes, Error> {
+        let mut version = Bytes::new();
+        self.scan(buckets::CLUSTER, |key, value| {
+            if key == "clusterVersion" {
+                version = value;
+            }
+            Ok(())
+        })?;
+        Ok(version)
+    }
+
     /// The size of all pages.
     pub(super) fn size(&self) -> u64 {
         self.database.size()

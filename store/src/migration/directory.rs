@@ -29,7 +29,7 @@ use crate::data_dir::{Identity, identity, is_present};
 use crate::engine::{Batch, Engine, Family};
 use crate::log::{self, Log, LogId, RealDisk};
 use crate::raft::{self, OpenEngine, seed};
-use crate::{lease, member, simulated};
+use crate::{auth, lease, member, simulated};
 
 /// Bytes of entries that are appended to the log at once.
 const APPEND_BYTES_MAX: usize = 4 << 20;
@@ -103,12 +103,18 @@ fn stage(layout: &Layout, wal_dir: &Path, config: &Config, engine: OpenEngine) -
     // From 3.6 on the limit is a flag, and the members come from the database.
     let learners_max = if source.backend.is_from_3_6_on() { usize::MAX } else { 1 };
     let ttl_min = lease::ttl_min(config.election_timeout);
-    let mut converter = Converter { roster: Roster::default(), learners_max, ttl_min };
+    let (cluster_version, is_from_3_5_on) = (source.backend.cluster_version()?, source.backend.term > 0);
+    let mut converter = Converter { learners_max, ttl_min, cluster_version, is_from_3_5_on, ..Converter::default() };
     source.find_members(&snap_dir, &mut converter)?;
     let (mut roster, owner) = (converter.roster.clone(), source.wal.owner);
     if roster.removed.contains(&owner.member) {
         return Err(Error::Invalid(format!("member {:x} has been removed from its cluster", owner.member)));
     }
+    let engine = raft::open_state(&layout.staged.join("state"), engine).map_err(failed)?;
+    // Most versions of etcd do not save checkpoints, so the members would disagree about them.
+    load(&mut source.backend, &*engine, Checkpoints::Dropped, Some(report))?;
+    converter.auth = auth::EtcdLog::load(&*engine.snapshot()).map_err(Error::Invalid)?;
+
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     let last_index = runtime.block_on(write_log(&source, &mut converter, &layout.staged_log(), config))?;
     // A publication has no entry of ours, so it takes effect now. Every member publishes again at its start.
@@ -117,9 +123,6 @@ fn stage(layout: &Layout, wal_dir: &Path, config: &Config, engine: OpenEngine) -
         tracing::warn!(target: "migration", "etcd has keys of the v2 API; they are not imported");
     }
 
-    let engine = raft::open_state(&layout.staged.join("state"), engine).map_err(failed)?;
-    // Most versions of etcd do not save checkpoints, so the members would disagree about them.
-    load(&mut source.backend, &*engine, Checkpoints::Dropped, Some(report))?;
     write_cluster(&mut source, roster, &*engine)?;
     engine.flush()?;
 

@@ -1,7 +1,7 @@
 //! Converts the entries of etcd's log into ours, one for one.
 //!
-//! The result depends only on the entry, on the members before it and on settings that are equal across a cluster. So two
-//! members whose logs agreed under etcd have logs that agree here.
+//! The result depends only on the entry, on the members, users and roles before it, and on settings that are equal across a cluster.
+//! So two members whose logs agreed under etcd have logs that agree here.
 
 use bytes::{Bytes, BytesMut};
 use fairlead_etcdfile::raftpb::{self, ConfChange, Entry};
@@ -78,12 +78,18 @@ struct V2Request {
     value: Bytes,
 }
 
+#[derive(Default)]
 pub(super) struct Converter {
     /// The members after the last entry.
     pub(super) roster: Roster,
     pub(super) learners_max: usize,
     /// etcd raises a shorter TTL to this when it applies a grant; we do so before we propose it.
     pub(super) ttl_min: i64,
+    pub(super) auth: auth::EtcdLog,
+    /// etcd's cluster version after the last entry.
+    pub(super) cluster_version: Bytes,
+    /// Whether etcd 3.5 or later has written the database. In a cluster of version 3.4, it applies entries by its own rules.
+    pub(super) is_from_3_5_on: bool,
 }
 
 impl Converter {
@@ -107,8 +113,9 @@ impl Converter {
             return seed::membership_entry(self.roster.nodes()).map_err(invalid(entry));
         }
         let Some(request) = self.request(entry)? else { return Ok(seed::blank_entry()) };
-        let proposal = match auth::Change::from_etcd(entry.data.clone()).map_err(invalid(entry))? {
-            Some(change) => Some(Proposal::Auth(change)),
+        let is_3_4 = !self.is_from_3_5_on && self.cluster_version.starts_with(b"3.4.");
+        let proposal = match auth::Change::from_etcd(entry.data.clone(), is_3_4).map_err(invalid(entry))? {
+            Some(change) => Some(Proposal::Auth(self.auth.change(change).map_err(invalid(entry))?)),
             None => self.proposal(request).map_err(invalid(entry))?,
         };
         let Some(proposal) = proposal else { return Ok(seed::blank_entry()) };
@@ -118,7 +125,7 @@ impl Converter {
         Ok(payload.freeze())
     }
 
-    /// The entry's request, unless it is of the v2 API. Notes published attributes in the roster.
+    /// The entry's request, unless it is of the v2 API. Notes published attributes and the cluster version.
     fn request(&mut self, entry: &Entry) -> Result<Option<Request>, Error> {
         let v2 = V2Request::decode(entry.data.clone()).map_err(invalid(entry))?;
         if !v2.method.is_empty() {
@@ -126,6 +133,9 @@ impl Converter {
             let id = path.strip_prefix("/0/members/").and_then(|rest| rest.strip_suffix("/attributes"));
             if let Some(id) = id.and_then(|id| u64::from_str_radix(id, 16).ok()) {
                 self.roster.publish(Member { id, ..parse_json(&v2.value).map_err(invalid(entry))? });
+            }
+            if path == "/0/version" {
+                self.cluster_version = v2.value.clone();
             }
             self.roster.has_v2_keys |= path.starts_with("/1/") && matches!(&v2.method[..], b"PUT" | b"POST");
             return Ok(None);
@@ -138,7 +148,7 @@ impl Converter {
         Ok(Some(request))
     }
 
-    fn proposal(&self, request: Request) -> Result<Option<Proposal>, apply::txn::Error> {
+    fn proposal(&self, request: Request) -> Result<Option<Proposal>, Box<dyn std::error::Error>> {
         let Request { header, put, delete_range, txn, compaction, lease_grant, lease_revoke, alarm, .. } = request;
         let grant = lease_grant.filter(|grant| grant.id != 0 && grant.ttl <= lease::TTL_MAX);
         let grant = grant.map(|grant| pb::LeaseGrantRequest { ttl: grant.ttl.max(self.ttl_min), ..grant });
@@ -152,8 +162,11 @@ impl Converter {
             lease_revoke.map(Command::LeaseRevoke),
         ];
         let Header { user, auth_revision } = header.unwrap_or_default();
-        let checked = checked.into_iter().flatten().next().map(|it| Proposal::on_behalf(user, auth_revision, it));
-        Ok(checked.or(unchecked.into_iter().flatten().next().map(Proposal::Command)))
+        let Some(command) = checked.into_iter().flatten().next() else {
+            return Ok(unchecked.into_iter().flatten().next().map(Proposal::Command));
+        };
+        let revision = self.auth.revision_for(&user, auth_revision, &command)?;
+        Ok(Some(Proposal::on_behalf(user, revision, command)))
     }
 }
 
@@ -174,7 +187,7 @@ mod tests {
     use super::*;
 
     fn convert(data: Vec<u8>) -> Result<Option<Proposal>, Error> {
-        let mut converter = Converter { roster: Roster::default(), learners_max: 1, ttl_min: 2 };
+        let mut converter = Converter { learners_max: 1, ttl_min: 2, ..Converter::default() };
         let mut payload = converter.convert(&Entry { kind: 0, term: 1, index: 9, data: data.into() })?;
         Ok(apply::decode_header(&mut payload).ok().map(|_| Proposal::decode(&mut payload).unwrap()))
     }

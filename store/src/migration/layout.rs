@@ -4,7 +4,8 @@
 //! <data-dir>/member.importing ─▶ member ─▶ member.etcd          <wal-dir>/importing/*.log ─▶ <wal-dir>/*.wal ─▶ wal.etcd/
 //! ```
 //! The first rename is the commit point. Before it etcd's files are untouched, and the next start begins again. After it the
-//! remaining renames follow from what is on disk, and the next start does them.
+//! remaining renames follow from what is on disk, and the next start does them. The `member.etcd` and `wal.etcd` of an earlier
+//! import are kept, with a number after their names.
 
 use std::fs::{self, File};
 use std::io;
@@ -19,6 +20,19 @@ use crate::data_dir::{is_ours, is_present};
 const GUARD: &str = "proxy";
 const GUARD_TEXT: &str = "This data directory was imported by Fairlead. etcd's files are in member.etcd.\n\
     The name of this file makes etcd exit instead of serving old or no data.\n";
+
+/// Where an import leaves etcd's files: in the data directory, and in `--wal-dir`.
+const ORIGINAL: &str = "member.etcd";
+const ORIGINAL_WAL: &str = "wal.etcd";
+/// How many of earlier imports are kept beside each.
+const ORIGINALS_MAX: u32 = 1_000;
+
+/// Whether an entry of this name has etcd's files from an import. No start reads them.
+pub(crate) fn is_original(name: &str) -> bool {
+    let is_number = |text: &str| text.parse::<u32>().is_ok();
+    let rest = name.strip_prefix(ORIGINAL).or_else(|| name.strip_prefix(ORIGINAL_WAL));
+    rest.is_some_and(|rest| rest.is_empty() || rest.strip_prefix('.').is_some_and(is_number))
+}
 
 pub(super) struct Layout {
     pub(super) root: PathBuf,
@@ -37,7 +51,7 @@ pub(super) enum Pending {
 
 impl Layout {
     pub(super) fn new(root: &Path, wal_dir: Option<&Path>) -> Layout {
-        let [member, staged, original] = ["member", "member.importing", "member.etcd"].map(|name| root.join(name));
+        let [member, staged, original] = ["member", "member.importing", ORIGINAL].map(|name| root.join(name));
         Layout { root: root.to_owned(), member, staged, original, wal_dir: wal_dir.map(Path::to_owned) }
     }
 
@@ -56,20 +70,23 @@ impl Layout {
 
     /// Rejects what the renames would trip over, and creates empty staging directories.
     pub(super) fn prepare(&self) -> Result<(), Error> {
-        let mut leftovers = vec![self.original.clone()];
+        let mut originals = vec![self.original.clone()];
         if let Some(directory) = self.wal_dir.as_ref().filter(|directory| is_present(directory)) {
             if directory.canonicalize()?.starts_with(self.member.canonicalize()?) {
                 let (directory, default) = (directory.display(), self.member.join("wal"));
                 let remedy = format!("start without the flag, with the WAL in {}", default.display());
                 return Err(Error::Invalid(format!("--wal-dir {directory} is inside the member directory; {remedy}")));
             }
-            leftovers.extend(files(directory, &["log"])?);
-            leftovers.push(directory.join("wal.etcd"));
-        }
-        if let Some(path) = leftovers.iter().find(|path| is_present(path)) {
-            return Err(Error::Invalid(format!("{} is left from an earlier import; move it away", path.display())));
+            // It may be another member's, or the only copy of this one's last writes.
+            if let Some(log) = files(directory, &["log"])?.first() {
+                let problem = format!("{} is part of a Fairlead log", log.display());
+                return Err(Error::Invalid(format!("{problem}; move that log away, or specify another --wal-dir")));
+            }
+            originals.push(directory.join(ORIGINAL_WAL));
         }
         self.discard()?;
+        // Before anything is staged: beside a staged member, `member.etcd` means that the import is committed.
+        originals.iter().filter(|path| is_present(path)).try_for_each(|path| set_aside(path))?;
         [self.staged.clone(), self.staged_log()].iter().try_for_each(|path| create(path))
     }
 
@@ -112,7 +129,7 @@ impl Layout {
         }
         let mut renames = Vec::new();
         if let Some(directory) = &self.wal_dir {
-            let etcd = (files(directory, &["wal", "tmp", "broken"])?, directory.join("wal.etcd"));
+            let etcd = (files(directory, &["wal", "tmp", "broken"])?, directory.join(ORIGINAL_WAL));
             for (paths, target) in [etcd, (files(&staged_log, &["log", "new", "free", "mark"])?, directory.clone())] {
                 renames.extend(paths.iter().filter_map(|path| Some((path.clone(), target.join(path.file_name()?)))));
             }
@@ -120,6 +137,17 @@ impl Layout {
         renames.push((self.staged.clone(), self.member.clone()));
         Ok(renames)
     }
+}
+
+/// Appends the first free number to the name of `path`.
+fn set_aside(path: &Path) -> Result<(), Error> {
+    let numbered = |number: u32| path.with_extension(format!("etcd.{number}"));
+    let free = (1..=ORIGINALS_MAX).map(numbered).find(|path| !is_present(path));
+    let free =
+        free.ok_or_else(|| Error::Invalid(format!("{} is left from an earlier import; move it away", path.display())))?;
+    rename(path, &free)?;
+    tracing::warn!(target: "migration", from = %path.display(), to = %free.display(), "renamed etcd's files from an earlier import");
+    Ok(())
 }
 
 fn failed(path: &Path) -> impl FnOnce(io::Error) -> Error + use<> {
@@ -200,7 +228,20 @@ mod tests {
     fn earlier_original_is_never_overwritten() {
         let root = tempfile::tempdir().unwrap();
         let layout = staged(root.path());
-        create(&layout.original).unwrap();
-        assert!(layout.prepare().unwrap_err().to_string().contains("member.etcd is left from an earlier import"));
+        for (path, round) in [("data/member.etcd", "first"), ("wal/wal.etcd", "first"), ("data/member.etcd", "second")]
+        {
+            create(&root.path().join(path)).unwrap();
+            fs::write(root.path().join(path).join(round), "").unwrap();
+            layout.prepare().unwrap();
+        }
+        let kept: Vec<_> = tree(root.path(), root.path()).into_iter().filter(|path| path.contains(".etcd")).collect();
+        assert_eq!(kept, ["data/member.etcd.1/first", "data/member.etcd.2/second", "wal/wal.etcd.1/first"]);
+        assert!(kept.iter().all(|path| is_original(path.split('/').nth(1).unwrap())) && !is_original("member.etcd.x"));
+        fs::remove_dir_all(&layout.member).unwrap();
+        assert_eq!(layout.pending(), None, "an unfinished staging directory is never put in place");
+
+        create(&layout.member).unwrap();
+        fs::write(root.path().join("wal/0.log"), "").unwrap();
+        assert!(layout.prepare().unwrap_err().to_string().contains("0.log is part of a Fairlead log"));
     }
 }

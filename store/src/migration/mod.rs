@@ -30,6 +30,7 @@ pub(crate) use directory::import_data_dir;
 pub(crate) use export::export;
 pub use inspect::DatabaseStatus;
 pub(crate) use inspect::{Digest, inspect, scan_changes};
+pub(crate) use layout::is_original;
 pub(crate) use load::{ENDED_LEASE_TTL, load_for_replay, load_snapshot, load_until};
 pub use offline::{defragment, hash_kv};
 pub use progress::Progress;

@@ -253,7 +253,7 @@ fn retention_is_hours_a_duration_or_revisions() {
             config(&[&format!("--auto-compaction-mode={mode}"), &format!("--auto-compaction-retention={retention}")]);
         assert_eq!(c.auto_compaction, expected, "{mode} {retention}");
     }
-    for (mode, retention) in [("periodic", "x"), ("periodic", "-1"), ("revision", "1h"), ("weekly", "1")] {
+    for (mode, retention) in [("periodic", "x"), ("periodic", "-1"), ("revision", "x"), ("weekly", "1")] {
         let (status, text) =
             refused(&[&format!("--auto-compaction-mode={mode}"), &format!("--auto-compaction-retention={retention}")]);
         assert!(status == 1 && text.contains("auto-compaction"), "{text}");
@@ -262,11 +262,11 @@ fn retention_is_hours_a_duration_or_revisions() {
 
 #[test]
 fn flags_go_over_variables_over_the_file_and_each_override_is_noted() {
-    let file = "name: file\ndata-dir: file-dir\nsnapshot-count: 1\nmax-txn-ops: 9\n";
-    let environment = [("ETCD_NAME", "variable"), ("ETCD_DATA_DIR", "variable-dir"), ("ETCD_MAX_TXN_OPS", "9")];
+    let file = "name: file\nlog-segment-bytes: 1MiB\nsnapshot-count: 1\nmax-txn-ops: 9\n";
+    let environment = [("ETCD_NAME", "variable"), ("ETCD_LOG_SEGMENT_BYTES", "2MiB"), ("ETCD_MAX_TXN_OPS", "9")];
     let serve = serve(&["--name=flag"], &environment, file);
     let c = &serve.config;
-    assert_eq!((c.name.as_str(), c.data_dir.as_path(), c.snapshot_count), ("flag", Path::new("variable-dir"), 1));
+    assert_eq!((c.name.as_str(), c.log_segment_bytes, c.snapshot_count), ("flag", 2 << 20, 1));
     let overrides: Vec<_> = serve
         .notices
         .iter()
@@ -281,7 +281,7 @@ fn flags_go_over_variables_over_the_file_and_each_override_is_noted() {
         overrides,
         [
             ("name", Origin::Flag, Origin::Environment),
-            ("data-dir", Origin::Environment, Origin::File),
+            ("log-segment-bytes", Origin::Environment, Origin::File),
             ("name", Origin::Flag, Origin::File),
         ]
     );

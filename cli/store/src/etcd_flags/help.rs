@@ -26,11 +26,12 @@ pub(crate) fn version() -> String {
 pub(crate) fn usage() -> String {
     let mut text = format!(
         "Usage:\n  etcd [flags], or fairlead store [flags]\n    Start a store member that serves the API of etcd {ETCD_VERSION}.\n  \
-         etcd snapshot | member | certs | doctor | version\n    Run a command for operators; each has its own --help.\n  \
+         etcd snapshot | member | certs | doctor | pod | version\n    Run a command for operators; each has its own --help.\n  \
          etcd demo | chaos\n    Inject faults into three members at a prompt, or under load with checks of the guarantees.\n  \
          etcd --version | --help\n\n\
          A setting comes from its flag, else from its variable ({} for --data-dir), else from the YAML file\n\
-         of --config-file, else from its default. Flags take the forms -x v, --x v and --x=v.\n",
+         of --config-file, else from its default. But no variable changes the file's directories, listeners,\n\
+         protections or new cluster; see docs/configuration.md. Flags take the forms -x v, --x v and --x=v.\n",
         variable("data-dir")
     );
     for section in SECTIONS {

@@ -6,12 +6,13 @@
 //! --config-file ─ file ────────┘         └─► notices: one log line for each override, alias and flag without effect
 //! ```
 //! Promises: every flag of etcd 3.4 to 3.7 parses by Go's rules; an unknown one is refused with its nearest match.
-//! Differs from etcd on purpose where etcd refuses or ignores: see `docs/configuration.md`.
-//! Does not: log (logging is one of the settings), touch the data dir, resolve names.
+//! Beside a file, `precedence` decides which flags and variables count; etcd ignores them all.
+//! Does not: log (logging is one of the settings), write to the data dir, resolve names.
 //! Source: etcd `server/etcdmain/{config,help}.go`, `pkg/flags`; Go `flag`.
 
 mod args;
 mod connection;
+mod defaults;
 mod discovery;
 mod environment;
 mod file;
@@ -19,6 +20,7 @@ mod help;
 mod logging;
 mod notice;
 mod options;
+mod precedence;
 mod settings;
 mod table;
 mod to_config;
@@ -109,7 +111,9 @@ pub(crate) fn parse(
     }
     environment::parse(environment, &mut settings).map_err(Error::Setting)?;
     if let Some(path) = settings.path("config-file") {
-        file::parse(&path, read_file, &mut settings).map_err(Error::Setting)?;
+        let mut file = Settings::default();
+        file::parse(&path, read_file, &mut file).map_err(Error::Setting)?;
+        precedence::merge(&mut settings, file, &path).map_err(Error::Setting)?;
     }
     let (config, logging) = settings.to_config().map_err(Error::Setting)?;
     let client_policy = settings.client_policy().map_err(Error::Setting)?;
@@ -117,6 +121,7 @@ pub(crate) fn parse(
     let lock_memory = settings.flag("memory-mlock").map_err(Error::Setting)?;
     let discovery = discovery::read(&settings);
     discovery::note_unused(&mut settings);
+    defaults::note_retention(&mut settings);
     let notices = settings.into_notices();
     Ok(Request::Serve(Box::new(Serve { config, options, client_policy, discovery, lock_memory, logging, notices })))
 }

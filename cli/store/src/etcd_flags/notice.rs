@@ -1,5 +1,7 @@
 //! What is found while reading settings and can be logged only afterwards, since logging is a setting.
 
+use std::path::PathBuf;
+
 use super::settings::Origin;
 
 /// One log line to come.
@@ -13,6 +15,12 @@ pub(crate) enum Notice {
         overridden_origin: Origin,
         overridden_value: String,
     },
+    /// A variable that does not count beside the config file.
+    Ignored { variable: String, value: String, used: String },
+    /// The config file's directory has etcd's data, but another one has Fairlead's.
+    NotImported { used: PathBuf, unused: PathBuf },
+    /// A value that stands for the default.
+    Defaulted { spelt: String, value: String, used: &'static str },
     /// A variable of our form that no flag has.
     UnknownVariable { variable: String, nearest: Option<String> },
     /// A key of the config file that is not a setting.
@@ -37,6 +45,21 @@ impl Notice {
                 "overridden-value" = overridden_value,
                 "a setting overrides another"
             ),
+            Notice::Ignored { variable, value, used } => tracing::warn!(
+                "environment-variable" = variable,
+                value,
+                used,
+                "ignored a variable that disagrees with the config file, as etcd does"
+            ),
+            Notice::NotImported { used, unused } => tracing::warn!(
+                "data-dir" = %used.display(),
+                "etcd-data-dir" = %unused.display(),
+                advice = "if clients miss etcd's keys, see docs/upgrading.md",
+                "the config file's data directory has etcd's data, which is not imported because another directory has Fairlead's"
+            ),
+            Notice::Defaulted { spelt, value, used } => {
+                tracing::warn!(setting = spelt, value, used, "using the default in place of a value, as etcd does")
+            }
             Notice::UnknownVariable { variable, nearest } => tracing::warn!(
                 "environment-variable" = variable,
                 nearest = nearest.as_deref(),

@@ -10,7 +10,7 @@ use fairlead_store::config::{Invalid, Url};
 
 use super::notice::Notice;
 use super::table::{self, Effect, Flag};
-use super::value;
+use super::{defaults, value};
 
 /// Where a value comes from, weakest first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,10 +56,19 @@ impl Settings {
         flag: &'static Flag,
         origin: Origin,
         spelt: &str,
-        text: String,
+        mut text: String,
     ) -> Result<(), Invalid> {
+        if defaults::stands_for_default(flag, &text) {
+            let value = std::mem::replace(&mut text, flag.default.to_owned());
+            self.notices.push(Notice::Defaulted { spelt: spelt.to_owned(), value, used: flag.default });
+        }
         value::check(flag.kind, &text).map_err(|e| e.at(spelt))?;
-        let new = Setting { flag, text, origin, spelt: spelt.to_owned() };
+        self.insert(Setting { flag, text, origin, spelt: spelt.to_owned() });
+        Ok(())
+    }
+
+    fn insert(&mut self, new: Setting) {
+        let flag = new.flag;
         match self.values.remove(flag.name) {
             None => drop(self.values.insert(flag.name, new)),
             Some(old) => {
@@ -70,7 +79,31 @@ impl Settings {
                 self.values.insert(flag.name, winner);
             }
         }
-        Ok(())
+    }
+
+    /// Adds the settings and the notices of another source.
+    pub(super) fn add(&mut self, other: Settings) {
+        self.notices.extend(other.notices);
+        other.values.into_values().for_each(|setting| self.insert(setting));
+    }
+
+    /// Replaces a value by one that follows from the file and the other sources.
+    pub(super) fn derive(&mut self, name: &str, text: String) {
+        let flag = table::find(name).expect("only names of the table are set");
+        self.values.insert(flag.name, Setting { flag, text, origin: Origin::File, spelt: name.to_owned() });
+    }
+
+    pub(super) fn remove(&mut self, name: &str) {
+        self.values.remove(name);
+    }
+
+    pub(super) fn origin(&self, name: &str) -> Option<Origin> {
+        self.values.get(name).map(|setting| setting.origin)
+    }
+
+    /// Every setting that has a value, with its source.
+    pub(super) fn sources(&self) -> Vec<(&'static Flag, Origin)> {
+        self.values.values().map(|setting| (setting.flag, setting.origin)).collect()
     }
 
     /// Adds a line to log later.

@@ -164,7 +164,7 @@ const MEMBER: &[Flag] = &[
     f("name", Text, "default", Full, "name of this member, unique in the cluster"),
     f("data-dir", Path, "", Full, "data directory (default ${name}.etcd)"),
     f("wal-dir", Path, "", Full, "separate directory for the Raft log"),
-    f("config-file", Path, "", Full, "YAML configuration file; flags and ETCD_* variables override it"),
+    f("config-file", Path, "", Full, "YAML configuration file; flags and most ETCD_* variables override it"),
     f("listen-peer-urls", Urls, "http://localhost:2380", Full, "URLs to listen on for peer traffic"),
     f("listen-client-urls", Urls, "http://localhost:2379", Full, "URLs to listen on for client traffic"),
     f(
@@ -264,7 +264,7 @@ const BACKUP: &[Flag] = &[
     f("archive-retention", Uint, "0", Full, "backup intervals that the archive retains; 0 means --backup-retention"),
 ];
 
-const SECURITY: &[Flag] = &[
+pub(crate) const SECURITY: &[Flag] = &[
     f("cert-file", Path, "", Full, "server certificate for client connections (PEM)"),
     f("key-file", Path, "", Full, "private key of --cert-file"),
     f("client-cert-file", Path, "", IN_PROCESS, "client certificate of etcd's gateway"),

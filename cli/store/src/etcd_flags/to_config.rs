@@ -1,7 +1,7 @@
 //! Merged settings become the store's `Config`, with the values etcd derives from others.
 //!
 //! Derived: the data dir from the name; the initial cluster from name and advertised peer URLs, when nobody sets it;
-//! no default for `advertise-client-urls` once `listen-client-urls` is set.
+//! no default for `advertise-client-urls` once a flag or variable sets `listen-client-urls`.
 //! Source: etcd `server/etcdmain/config.go`, `server/embed/config.go` `UpdateDefaultClusterFromName`.
 
 use std::time::Duration;
@@ -13,7 +13,7 @@ use fairlead_store::config::{
 };
 
 use super::logging::Logging;
-use super::settings::Settings;
+use super::settings::{Origin, Settings};
 use super::{table, value};
 
 impl Settings {
@@ -26,7 +26,8 @@ impl Settings {
         self.read("feature-gates", check_gates)?;
         let name = self.text("name").to_owned();
         let initial_advertise_peer_urls = self.urls("initial-advertise-peer-urls")?;
-        let advertise_client_urls = if self.is_set("listen-client-urls") && !self.is_set("advertise-client-urls") {
+        let must_advertise = self.origin("listen-client-urls") > Some(Origin::File);
+        let advertise_client_urls = if must_advertise && !self.is_set("advertise-client-urls") {
             Vec::new() // refused by `validate`, with etcd's words
         } else {
             self.urls("advertise-client-urls")?
@@ -73,7 +74,7 @@ impl Settings {
             socket_reuse_port: self.flag("socket-reuse-port")?,
             client_tls: self.client_tls()?,
             peer_tls: self.peer_tls()?,
-            metrics: self.read("metrics", metrics_level)?,
+            metrics: if self.text("metrics") == "extensive" { MetricsLevel::Extensive } else { MetricsLevel::Basic },
             warning_apply_duration: self.time("warning-apply-duration")?,
             warning_unary_request_duration: self.time("warning-unary-request-duration")?,
             unsafe_no_fsync: self.flag("unsafe-no-fsync")?,
@@ -162,8 +163,10 @@ impl Settings {
                 });
             }
             match duration::parse(text) {
-                Some(time) if !revision && time.is_zero() => Ok(AutoCompaction::Off),
+                Some(time) if time.is_zero() => Ok(AutoCompaction::Off),
                 Some(time) if !revision => Ok(AutoCompaction::Periodic(time)),
+                // As in etcd; `defaults::note_retention` warns of it.
+                Some(time) => Ok(AutoCompaction::Revision(i64::try_from(time.as_nanos()).unwrap_or(i64::MAX))),
                 _ if revision => Err(Invalid::new(
                     format!("error parsing CompactionRetention: {text:?}"),
                     "it is not a number of revisions",
@@ -187,18 +190,6 @@ fn cluster_state(text: &str) -> Result<ClusterState, Invalid> {
             format!("invalid value {text:?}"),
             "it is not a known initial cluster state",
             "new or existing",
-        )),
-    }
-}
-
-fn metrics_level(text: &str) -> Result<MetricsLevel, Invalid> {
-    match text {
-        "basic" | "" => Ok(MetricsLevel::Basic),
-        "extensive" => Ok(MetricsLevel::Extensive),
-        _ => Err(Invalid::new(
-            format!("invalid value {text:?}"),
-            "it is not a known metrics level",
-            "basic or extensive",
         )),
     }
 }

@@ -30,6 +30,24 @@ pub(super) fn check(kind: Kind, text: &str) -> Result<(), Invalid> {
     }
 }
 
+/// Whether two texts of this kind mean the same.
+pub(super) fn same(kind: Kind, left: &str, right: &str) -> bool {
+    let normal = |text: &str| match kind {
+        Kind::Bool => boolean(text).ok().map(|on| on.to_string()),
+        Kind::Int | Kind::Uint | Kind::Bytes => bytes(text).ok().map(|number| number.to_string()),
+        Kind::Path => {
+            Some(std::path::PathBuf::from_iter(std::path::Path::new(text).components()).display().to_string())
+        }
+        Kind::List | Kind::Urls | Kind::Cluster => {
+            let mut items: Vec<_> = text.split(',').map(str::trim).collect();
+            items.sort_unstable();
+            Some(items.join(","))
+        }
+        _ => None,
+    };
+    left == right || normal(left).is_some_and(|left| Some(left) == normal(right))
+}
+
 fn wrong(text: &str, kind: &str, example: &str) -> Invalid {
     Invalid::new(format!("invalid value {text:?}"), format!("it is not {kind}"), format!("for instance {example}"))
 }

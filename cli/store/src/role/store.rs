@@ -4,9 +4,9 @@
 //! main thread), `FAIRLEAD_LOG` (see `telemetry`), `FAIRLEAD_DNS_SERVER` (see `bootstrap`),
 //! and gofail's in builds with failpoints: `GOFAIL_HTTP` (a loopback address
 //! where they can be armed) and `GOFAIL_FAILPOINTS`.
-//! Exit status: 0 after `--help` and `--version`, 2 for a wrong command line, 1 for a wrong setting or a failure,
-//! 143 or 130 after a signal. Under systemd it is 0 after a signal, because a unit written for etcd counts 143 as a failure.
-//! It is also 0 for a container's first process, like etcd's.
+//! Exit status: 0 after `--help` and `--version`, 2 for a wrong command line, 1 for a wrong setting or a failure.
+//! After SIGTERM or SIGINT it stops in order and then dies of that signal, like etcd. Under systemd it exits with 0 instead, and
+//! so it does as a container's first process, like etcd.
 
 pub(super) mod allocator;
 mod bootstrap;
@@ -24,7 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::process::{complain, print, raise_open_files_limit, runtime};
 use crate::etcd_flags::{self, Discovery, Request, Serve};
-use crate::shutdown::Shutdown;
+use crate::shutdown::{Ending, Shutdown};
 use crate::{systemd, telemetry};
 
 /// gofail's variable with failpoints to arm at the start: `name=terms;name=terms`.
@@ -91,15 +91,15 @@ fn run_server(serve: Serve) -> anyhow::Result<u8> {
     }
     offer_failpoints()?;
     let runtime = runtime("store")?;
-    let exits_with_zero = systemd::is_supervising() || std::process::id() == 1;
-    let shutdown = Shutdown::listen_with(SHUTDOWN_MAX, exits_with_zero).context("cannot listen for signals")?;
+    let ending = if systemd::is_supervising() || std::process::id() == 1 { Ending::Success } else { Ending::Signal };
+    let shutdown = Shutdown::listen_with(SHUTDOWN_MAX, ending).context("cannot listen for signals")?;
     let result = runtime.block_on(serve_store(config, options, client_policy, discovery, shutdown.token()));
     if let Err(error) = &result {
         tracing::error!(error = format!("{error:#}"), "the store exited with an error");
     }
     // Blocking tasks that are still under way must not hold up the exit; what they do is crash-safe.
     runtime.shutdown_background();
-    result.map(|()| shutdown.exit_status())
+    result.map(|()| shutdown.finish())
 }
 
 /// Arms what gofail's variables ask for, and opens its door; switches on the planted bug that is asked for.

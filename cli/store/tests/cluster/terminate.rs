@@ -101,7 +101,7 @@ async fn terminate(leader: bool) -> anyhow::Result<()> {
         assert!(ended.took < Duration::from_millis(1_500), "gone after {:?}", ended.took);
         assert!(led_after < Duration::from_millis(500), "led again after {led_after:?}");
     }
-    assert_eq!(ended.status.code(), Some(143), "an orderly end");
+    assert_eq!(std::os::unix::process::ExitStatusExt::signal(&ended.status), Some(15), "an orderly end");
     let log = std::fs::read_to_string(log)?;
     assert_eq!(log.contains("transferred leadership before stopping"), leader, "{log}");
     assert_eq!(next_term, term + u64::from(leader), "leadership was handed over once, or not at all");

@@ -19,6 +19,7 @@ mod membership;
 mod migration;
 mod node;
 mod pki;
+mod pod;
 mod released;
 mod released_archive;
 mod restore;
@@ -104,7 +105,7 @@ async fn a_lone_member_gets_ready_and_ends_in_time_when_terminated() {
         rustix::process::kill_process(rustix::process::Pid::from_raw(pid).unwrap(), rustix::process::Signal::TERM)
             .unwrap();
         let status = member.process.wait().await.unwrap();
-        assert_eq!(status.code(), Some(143));
+        assert_eq!(std::os::unix::process::ExitStatusExt::signal(&status), Some(15));
         // The member gives up after 1.4 s, but a slow fsync delays even that exit. `docker stop` waits for 10 s.
         let limit_ms = if settings::is_proof() { 1_500 } else { 10_000 };
         assert!(asked.elapsed() < Duration::from_millis(limit_ms), "{:?}", asked.elapsed());

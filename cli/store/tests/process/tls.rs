@@ -11,7 +11,7 @@ use super::fairlead;
 use super::member::{Member, addresses, as_flags, free_ports};
 
 /// Two identities that know nothing of each other, as self-signed pairs.
-fn identity(folder: &Path, name: &str) -> (PathBuf, PathBuf) {
+pub(crate) fn identity(folder: &Path, name: &str) -> (PathBuf, PathBuf) {
     let folder = folder.join(name);
     let auto = Tls { auto: true, ..Tls::default() };
     drop(Server::new(&auto, Side::Client, &folder, &[]).unwrap());
@@ -19,7 +19,7 @@ fn identity(folder: &Path, name: &str) -> (PathBuf, PathBuf) {
 }
 
 /// Whether a call gets as far as gRPC.
-async fn is_let_in(port: u16, ca: &Path, shown: Option<&(PathBuf, PathBuf)>) -> bool {
+pub(crate) async fn is_let_in(port: u16, ca: &Path, shown: Option<&(PathBuf, PathBuf)>) -> bool {
     let identity = shown.map(|(certificate, key)| etcd::Identity {
         certificate: std::fs::read(certificate).unwrap(),
         key: std::fs::read(key).unwrap(),

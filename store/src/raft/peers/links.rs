@@ -24,10 +24,13 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) fn probed(&mut self, responded: bool, now: Instant) {
+    /// Records the result of a probe. Returns whether the link has come up.
+    pub(super) fn probed(&mut self, responded: bool, now: Instant) -> bool {
+        let was_down = self.connected.is_none();
         self.connected = responded.then(|| self.connected.unwrap_or(now));
         self.called = self.called.filter(|_| !responded);
         self.cannot_dial &= responded;
+        was_down && responded
     }
 
     pub(super) fn connected_for(&self) -> Duration {

@@ -107,7 +107,14 @@ impl Peers {
         });
         let version =
             timeout(deadline, attempts.collect::<FuturesUnordered<_>>().next()).await.ok().flatten().flatten();
-        contact.link().probed(version.is_some(), Instant::now());
+        if contact.link().probed(version.is_some(), Instant::now()) {
+            // etcd's message, for which Bitnami's start script waits. A peer responds only to a member that it accepts.
+            tracing::info!(
+                target: "raft",
+                { "local-member-id" = %MemberId(self.identity().member), "remote-peer-id" = %MemberId(member) },
+                "established TCP streaming connection with remote peer"
+            );
+        }
         version
     }
 

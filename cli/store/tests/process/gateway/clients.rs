@@ -156,5 +156,5 @@ async fn streams_end_with_an_error_when_the_member_stops() {
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
     assert_eq!((plain.streamed().unwrap()["error"]["code"].take(), plain.streamed()), (json!(14), None));
     assert_eq!((socket.message()["error"]["code"].take(), socket.frame().0), (json!(14), CLOSE));
-    assert_eq!(member.process.wait().await.unwrap().code(), Some(143));
+    assert_eq!(std::os::unix::process::ExitStatusExt::signal(&member.process.wait().await.unwrap()), Some(15));
 }

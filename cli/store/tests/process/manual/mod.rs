@@ -15,6 +15,7 @@ advertise-client-urls: http://$IP:2379
 listen-peer-urls: http://$IP:2380
 initial-advertise-peer-urls: http://$IP:2380
 initial-cluster: default=http://$IP:2380
+unsafe-no-fsync: true
 END";
 
 fn single_machine() -> Machines {

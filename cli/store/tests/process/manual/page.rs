@@ -17,6 +17,7 @@ use crate::node::PATIENCE;
 
 /// Cheap settings that tolerate a loaded machine.
 const VARIABLES: [(&str, &str); 5] = [
+    // It does not count beside a config file.
     ("ETCD_UNSAFE_NO_FSYNC", "true"),
     ("ETCD_HEARTBEAT_INTERVAL", "200"),
     ("ETCD_ELECTION_TIMEOUT", "2000"),

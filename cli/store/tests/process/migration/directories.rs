@@ -14,9 +14,9 @@ use super::served::served;
 use crate::node::eventually;
 
 /// Keeps etcd from committing its database, so that the writes are in the WAL only.
-const LAGGING_DATABASE: &str = " --backend-batch-interval=1h --backend-batch-limit=1000000";
+pub(super) const LAGGING_DATABASE: &str = " --backend-batch-interval=1h --backend-batch-limit=1000000";
 
-async fn start_all(servers: &mut [Server], target: &Target) {
+pub(super) async fn start_all(servers: &mut [Server], target: &Target) {
     servers.iter_mut().for_each(|server| server.spawn(target));
     for server in servers {
         server.ready().await;
@@ -32,9 +32,9 @@ async fn identity(client: &etcd::Client) -> (u64, u64, Vec<pb::Member>) {
 }
 
 /// Each acknowledged write: its key and its revision.
-type Acknowledged = Arc<Mutex<Vec<(String, i64)>>>;
+pub(super) type Acknowledged = Arc<Mutex<Vec<(String, i64)>>>;
 
-async fn write_until_aborted(client: etcd::Client, writer: usize, acknowledged: Acknowledged) {
+pub(super) async fn write_until_aborted(client: etcd::Client, writer: usize, acknowledged: Acknowledged) {
     for number in 0.. {
         let key = format!("/load/{writer}/{number}");
         if let Ok(response) = client.put(kv::put(key.clone(), "v")).await {

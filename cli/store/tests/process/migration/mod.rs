@@ -2,8 +2,12 @@
 
 mod archive;
 mod backups;
+mod config_file;
 mod directories;
+mod effects;
 mod harness;
+mod newer_etcd;
+mod rolling;
 mod served;
 mod snapshots;
 mod timelines;

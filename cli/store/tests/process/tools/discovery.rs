@@ -89,7 +89,7 @@ pub(super) async fn registry_in_etcd(seen: &mut Seen) {
     let mut first = launch(&a);
     assert!(a.logs(&["retry connecting"]).await, "{}", a.log());
     kill_process(Pid::from_raw(first.id().unwrap().try_into().unwrap()).unwrap(), Signal::TERM).unwrap();
-    assert_eq!(first.wait().await.unwrap().code(), Some(143));
+    assert_eq!(std::os::unix::process::ExitStatusExt::signal(&first.wait().await.unwrap()), Some(15));
 
     let _etcd = real_etcd(&service);
     assert!(a.fails_with("").await.contains("etcdctl put /_etcd/registry/t/_config/size"));

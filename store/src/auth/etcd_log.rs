@@ -1,0 +1,161 @@
+//! Follows the auth state through etcd's log, so that each imported entry has the effect that it had in etcd.
+//!
+//! Our rules differ from etcd's in a few places. An entry that meets such a difference is rewritten. One that etcd's patch releases
+//! treat differently is an error, because no file shows which of them ran.
+//! Does not: know the keys of leases. A Txn needs permission for those, as in current releases of etcd.
+
+use std::sync::Arc;
+
+use fairlead_proto::served::etcdserverpb as pb;
+use pb::request_op::Request;
+
+use super::rules::{self, Update};
+use super::{Access, Change, Error, Identity, Operation, State};
+use crate::apply::Command;
+use crate::engine::{Batch, Snapshot};
+
+/// An entry whose effect depends on etcd's patch release.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "it has {0}, which some releases of etcd accept and others reject; start etcd on this directory, let it catch up, \
+     stop it with SIGTERM, and try again"
+)]
+pub(crate) struct Undecidable(&'static str);
+
+/// Users and roles after the entries that have been converted.
+#[derive(Default)]
+pub(crate) struct EtcdLog(Arc<State>);
+
+impl EtcdLog {
+    /// Begins at the state that was loaded from etcd's database.
+    pub(crate) fn load(snapshot: &dyn Snapshot) -> Result<EtcdLog, String> {
+        State::load(snapshot).map(|state| EtcdLog(Arc::new(state)))
+    }
+
+    fn access(&self, identity: Option<Identity>) -> Access {
+        Access::new(Arc::clone(&self.0), identity)
+    }
+
+    /// The change that does what etcd did for `change`.
+    pub(crate) fn change(&mut self, mut change: Change) -> Result<Change, Undecidable> {
+        if self.access(change.identity()).administer().is_err() {
+            return Ok(change);
+        }
+        if let Some(Operation::RoleGrantPermission(grant)) = &change.operation {
+            let [ours, theirs] = [Update::All, Update::First].map(|it| rules::with_permission(&self.0, grant, it));
+            if ours == Err(Error::InvalidManagement) && self.0.role(grant.name.as_bytes()).is_ok() {
+                return Err(Undecidable("a grant of an empty key or range"));
+            }
+            if ours != theirs {
+                change.operation = Some(Operation::EtcdGrant(grant.clone()));
+            }
+        }
+        if let Some(operation) = &change.operation {
+            // A rejected change leaves the state as it is.
+            rules::apply(Arc::make_mut(&mut self.0), operation, &mut Batch::default()).ok();
+        }
+        Ok(change)
+    }
+
+    /// The auth revision under which we decide about `command` as etcd did under `revision`.
+    pub(crate) fn revision_for(&self, user: &str, revision: u64, command: &Command) -> Result<u64, Undecidable> {
+        if !self.0.enabled {
+            return Ok(revision);
+        }
+        // etcd lets a token from before a restore write.
+        let revision = revision.min(self.0.revision);
+        let access = self.access(Some(Identity { name: user.to_owned().into(), revision }));
+        match command {
+            Command::Txn(txn) if access.txn(txn).is_err() && access.txn(&always_checked(txn)).is_ok() => {
+                Err(Undecidable("a Txn whose user lacks the permission for a nested Txn or for a put's prev_kv"))
+            }
+            _ => Ok(revision),
+        }
+    }
+}
+
+/// The part of a Txn whose permissions every release of etcd checks.
+fn always_checked(txn: &pb::TxnRequest) -> pb::TxnRequest {
+    let checked = |op: &pb::RequestOp| match op.request.as_ref()? {
+        Request::RequestTxn(_) => None,
+        Request::RequestPut(put) => Some(Request::RequestPut(pb::PutRequest { prev_kv: false, ..put.clone() })),
+        other => Some(other.clone()),
+    };
+    let branch = |ops: &[pb::RequestOp]| {
+        ops.iter().filter_map(checked).map(|request| pb::RequestOp { request: Some(request) }).collect()
+    };
+    pb::TxnRequest { compare: txn.compare.clone(), success: branch(&txn.success), failure: branch(&txn.failure) }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::BytesMut;
+    use fairlead_proto::served::authpb::{self, permission::Type};
+
+    use super::*;
+    use crate::apply::Proposal;
+
+    fn grant(range_end: &'static str, perm_type: Type) -> Operation {
+        let perm = authpb::Permission { perm_type: perm_type as i32, key: "a".into(), range_end: range_end.into() };
+        Operation::RoleGrantPermission(pb::AuthRoleGrantPermissionRequest { name: "r".into(), perm: Some(perm) })
+    }
+
+    fn by_root(log: &mut EtcdLog, operation: Operation) -> Result<Change, Undecidable> {
+        log.change(Change::new(Some(Identity { name: "root".into(), revision: 1 }), operation))
+    }
+
+    /// With root, and with `u`, which reads the key `a` and writes the prefix `a`.
+    fn enabled() -> EtcdLog {
+        let user = |name: &str| Operation::UserAdd(pb::AuthUserAddRequest { name: name.into(), ..Default::default() });
+        let role = |user: &str, role: &str| {
+            Operation::UserGrantRole(pb::AuthUserGrantRoleRequest { user: user.into(), role: role.into() })
+        };
+        let (mut log, add) = (EtcdLog::default(), Operation::RoleAdd(pb::AuthRoleAddRequest { name: "r".into() }));
+        let users = [user("root"), user("u"), add, role("root", "root"), role("u", "r")];
+        let rest = [grant("", Type::Read), grant("b", Type::Write), Operation::Enable(pb::AuthEnableRequest {})];
+        for operation in users.into_iter().chain(rest) {
+            assert!(!by_root(&mut log, operation).unwrap().is_etcd_grant());
+        }
+        log
+    }
+
+    #[test]
+    fn only_a_grant_with_another_effect_in_etcd_gets_the_new_kind() {
+        let mut log = enabled();
+        for (operation, kind, version) in [(grant("", Type::Readwrite), 12, 3), (grant("b", Type::Read), 18, 8)] {
+            let (proposal, mut encoded) = (Proposal::Auth(by_root(&mut log, operation).unwrap()), BytesMut::new());
+            proposal.encode(&mut encoded);
+            assert_eq!((encoded[0], proposal.version_needed()), (kind, version));
+            assert_eq!(Proposal::decode(&mut encoded.freeze()).unwrap(), proposal);
+        }
+        let types =
+            |state: &State| Vec::from_iter(state.role(b"r").unwrap().key_permission.iter().map(|p| p.perm_type()));
+        assert_eq!(types(&log.0), [Type::Readwrite, Type::Write, Type::Read]);
+
+        // The kind that earlier releases have stored keeps its meaning.
+        let mut state = State::clone(&enabled().0);
+        rules::apply(&mut state, &grant("b", Type::Read), &mut Batch::default()).unwrap();
+        assert_eq!(types(&state), [Type::Read, Type::Read]);
+        assert!(by_root(&mut log, grant("a", Type::Read)).unwrap_err().to_string().contains("empty key or range"));
+    }
+
+    #[test]
+    fn writes_get_a_revision_that_we_accept_unless_etcds_releases_disagree() {
+        let log = enabled();
+        let put = |key: &'static str, prev_kv| pb::PutRequest { key: key.into(), prev_kv, ..Default::default() };
+        let txn =
+            |request| pb::TxnRequest { success: vec![pb::RequestOp { request: Some(request) }], ..Default::default() };
+        let (now, plain) = (log.0.revision, Command::Put(put("a", false)));
+        assert_eq!([0, now - 1, now + 5].map(|it| log.revision_for("u", it, &plain).unwrap()), [0, now - 1, now]);
+        for (request, is_decided) in [
+            (Request::RequestPut(put("z", false)), true),
+            (Request::RequestPut(put("a", true)), true),
+            (Request::RequestPut(put("a1", true)), false),
+            (Request::RequestTxn(txn(Request::RequestPut(put("a1", false)))), true),
+            (Request::RequestTxn(txn(Request::RequestPut(put("z", false)))), false),
+        ] {
+            let command = Command::Txn(txn(request));
+            assert_eq!(log.revision_for("u", now, &command).is_ok(), is_decided, "{command:?}");
+        }
+    }
+}
