@@ -83,6 +83,8 @@ struct Timeline {
 struct Range {
     timeline: Option<String>,
     last_revision: i64,
+    /// In a fixed form, which sorts as text.
+    last_time: Option<String>,
     backups: Vec<PathBuf>,
 }
 
@@ -97,10 +99,19 @@ impl Listing {
         found
     }
 
+    /// The successors of `own` that lead to the one which ended last. Another is a drill's, or has passed its keys on to those.
+    fn line<'a>(&'a self, own: Option<&'a str>) -> BTreeSet<&'a str> {
+        let mut successors = self.successors(own);
+        let ends = self.ranges.iter().filter_map(|it| Some((&it.last_time, it.timeline.as_deref()?)));
+        let last = ends.filter(|(_, name)| successors.contains(name)).max().map(|(_, name)| name);
+        successors.retain(|name| last.is_some_and(|last| *name == last || self.successors(Some(name)).contains(last)));
+        successors
+    }
+
     /// The last range of each timeline that may have newer keys than `backup`, the highest revision first: those whose keys count,
     /// and the others.
     fn ends_after(&self, backup: &Backup) -> (Vec<&Range>, Vec<&Range>) {
-        let (successors, mut seen) = (self.successors(backup.timeline.as_deref()), BTreeSet::new());
+        let (successors, mut seen) = (self.line(backup.timeline.as_deref()), BTreeSet::new());
         let is_successor = |range: &Range| range.timeline.as_deref().is_some_and(|name| successors.contains(name));
         let mut ends = Vec::from_iter(&self.ranges);
         ends.sort_by_key(|range| std::cmp::Reverse(range.last_revision));
@@ -252,12 +263,14 @@ mod tests {
         let timelines = [
             ("earlier", None, 5),
             ("own", Some("earlier"), 40),
+            ("drill-of-the-ended", Some("own"), 1500),
             ("restored", Some("own"), 900),
             ("restored-plainly", Some("restored"), 8),
             ("drill", None, 2000),
             ("restored-drill", Some("drill"), 3000),
         ];
-        let range = |name: &str, last: i64| json!({"timeline": name, "lastRevision": last, "backups": []});
+        let ended = |name: &str| timelines.iter().position(|it| it.0 == name).map(|at| at.to_string());
+        let range = |name: &str, last: i64| json!({"timeline": name, "lastRevision": last, "lastTime": ended(name), "backups": []});
         let ranges = timelines.iter().map(|(name, _, last)| range(name, *last)).chain([range("own", 20)]);
         let timelines = timelines.map(|(name, follows, _)| json!({"name": name, "follows": follows}));
         let mut listing: Listing =
@@ -267,10 +280,10 @@ mod tests {
             let (taken, ignored) = listing.ends_after(&backup);
             [taken, ignored].map(|ranges| Vec::from_iter(ranges.iter().map(|range| range.last_revision)))
         };
-        assert_eq!(ends(&listing), [vec![900, 40, 8], vec![3000, 2000]]);
+        assert_eq!(ends(&listing), [vec![900, 40, 8], vec![3000, 2000, 1500]]);
         // Without their records, no timeline is known to follow another.
         listing.timelines.clear();
-        assert_eq!(ends(&listing), [vec![40], vec![3000, 2000, 900]]);
+        assert_eq!(ends(&listing), [vec![40], vec![3000, 2000, 1500, 900]]);
     }
 
     #[test]

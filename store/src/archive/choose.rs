@@ -44,6 +44,14 @@ pub(super) fn is_named(timeline: &str, name: &str) -> bool {
     timeline == name || timeline.strip_prefix(TIMELINE_PREFIX) == Some(name)
 }
 
+/// Whether `fork` is a copy or a rollback of `parent`'s cluster, and `parent` has more than they share. Either may be the wanted one.
+fn has_diverged(fork: &Timeline, parent: &Timeline) -> bool {
+    let epoch = |it: &Timeline| it.name.split('-').nth(1).map(str::to_owned);
+    let point = fork.record.as_ref().and_then(|it| it.parent.as_ref()?.point.parse::<NamedPoint>().ok());
+    let has_more = |point: NamedPoint| point.timeline == parent.name && point.position.entry < parent.newest_end();
+    epoch(fork) == epoch(parent) && point.is_some_and(has_more)
+}
+
 impl Archive {
     /// In the order of [`Archive::ranges`].
     #[must_use]
@@ -70,7 +78,8 @@ impl Archive {
         if let Some(parent) = timeline.record.as_ref().and_then(|it| it.parent.as_ref()) {
             let name = parent.point.parse::<NamedPoint>().ok()?.timeline;
             let found = self.timelines.iter().find(|it| it.name == name)?;
-            return Some(found).filter(|it| it.head().map(|head| head.name()) == parent.last_segment);
+            let has_run = found.record.as_ref().zip(parent.generation).is_some_and(|(it, then)| it.generation > then);
+            return Some(found).filter(|it| !has_run && it.head().map(|head| head.name()) == parent.last_segment);
         }
         // A restore from a file or by an earlier release names no parent, but it begins at a higher revision.
         let first = timeline.backups.first()?;
@@ -120,6 +129,7 @@ impl Archive {
         let (first, last) = lifetime(found).unwrap_or_default();
         let is_rival = |other: &Timeline| match lifetime(other) {
             _ if other.name == found.name => false,
+            _ if has_diverged(other, found) => true,
             Some((from, to)) if has_backup(&other) => fits(self, other) || (from <= last && first <= to),
             // It has lost its backups, or has ended before its first one.
             times => {

@@ -41,7 +41,7 @@ pub(super) trait Host: Send + Sync {
     fn owner(&self) -> Owner;
     fn cluster_name(&self) -> String;
     /// The point that the data directory was restored from.
-    fn restored_from(&self) -> Option<String>;
+    fn restored_from(&self) -> io::Result<Option<String>>;
 
     /// This machine's clock.
     fn own_time(&self) -> Time;
@@ -128,7 +128,7 @@ impl Host for Running {
         self.ctx.extras().options.archive.name.clone().unwrap_or_else(|| names.join(","))
     }
 
-    fn restored_from(&self) -> Option<String> {
+    fn restored_from(&self) -> io::Result<Option<String>> {
         restored::parent(&self.data_dir)
     }
 

@@ -57,6 +57,11 @@ impl Ledger {
     /// Replaces the record by a changed copy of [`Ledger::present`], and waits until that is agreed.
     pub(super) async fn store(&mut self, host: &dyn Host, record: Record) -> io::Result<()> {
         if !is_replicated(host) {
+            if !record.recipients.is_empty() {
+                return Err(io::Error::other(
+                    "encryption begins once every member runs this version; upgrade the others",
+                ));
+            }
             (self.record, self.since) = (Some(record), Instant::now());
             return Ok(());
         }

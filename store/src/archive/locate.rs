@@ -1,8 +1,8 @@
 //! Finds a time in a timeline. The log gives the order, and clocks only help to find a place in it.
 //!
 //! The times of the files, in the order of the log, form stretches in which the clock was steady. A time is clear if the clock
-//! has passed it once. Where the clock was set far back, one of the two stretches had a wrong clock: the one that lies in the
-//! future, or else the shorter one. All its times are doubtful.
+//! has passed it once. Where the clock was set far back, one of the two sides had a wrong clock: the one that lies in the
+//! future, or else the one whose true times fit better between its neighbours, or else the shorter one. All its times are doubtful.
 
 use std::time::Duration;
 
@@ -21,12 +21,38 @@ pub(super) enum Located {
     Doubtful(Vec<Span>),
 }
 
+/// A side that has lasted longer is not taken for the wrong one by its length alone.
+const BRIEF_MAX: Duration = Duration::from_secs(10 * 60);
+
+/// How the length of a side fits between its neighbours, if those are right.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fit {
+    TooLong,
+    Loose,
+    Exact,
+}
+
+impl Fit {
+    fn of(side: &[Stretch], from: Time, to: Time) -> Fit {
+        let end = from.plus(side[side.len() - 1].last.since(side[0].first).as_micros() as i64);
+        match end.distance(to) <= JUMP_MIN {
+            true => Fit::Exact,
+            false if end < to => Fit::Loose,
+            false => Fit::TooLong,
+        }
+    }
+}
+
 /// Each reading is the index of the next entry at a time. There is at least one.
 struct Stretch {
     readings: Vec<(u64, Time)>,
     first: Time,
     last: Time,
     is_suspect: bool,
+    /// Whether it is suspect by more than its length.
+    is_wrong: bool,
+    /// Whether a running clock was set forward to its beginning.
+    follows_step: bool,
 }
 
 impl Stretch {
@@ -53,8 +79,8 @@ impl Stretches {
     pub(super) fn of(timeline: &Timeline, now: Time) -> Stretches {
         let mut files: Vec<(u64, Time)> = timeline.parts().map(|it| (it.end, it.time)).collect();
         files.sort_unstable();
-        let known = files.first().zip(files.last()).map_or(0..=0, |(first, last)| first.0..=last.0);
-        let breaks = timeline.record.iter().flat_map(|it| &it.breaks).filter(|it| known.contains(&it.index));
+        let end = files.last().map_or(0, |last| last.0);
+        let breaks = timeline.record.iter().flat_map(|it| &it.breaks).filter(|it| it.index <= end);
         let (mut stretches, mut files) = (Stretches(Vec::new()), files.into_iter().peekable());
         for jump in breaks {
             // A file that ends in the break may have either clock.
@@ -65,10 +91,15 @@ impl Stretches {
             }
             stretches.push((jump.from, jump.before), false);
             stretches.push((jump.index, jump.after), true);
+            stretches.0.last_mut().expect("one has just begun").follows_step = jump.is_step;
         }
         files.for_each(|file| stretches.push(file, false));
         for at in 1..stretches.0.len() {
             stretches.blame(at, now);
+        }
+        // Only the record has the steps forward, where a wrong clock begins or ends.
+        if timeline.record.is_none() && stretches.0.iter().any(|it| it.is_suspect) {
+            stretches.0.iter_mut().for_each(|it| it.is_suspect = true);
         }
         stretches
     }
@@ -83,13 +114,23 @@ impl Stretches {
         }
         let first = before[..at - 1].iter().rposition(|it| it.is_suspect || it.first <= to).map_or(0, |it| it + 1);
         let count = 1 + after[1..].iter().take_while(|it| it.last < from).count();
-        let (earlier, later) = (&mut before[first..], &mut after[..count]);
-        let badness = |side: &[Stretch]| {
-            let is_future = side.iter().all(|it| it.last.since(now) > JUMP_MIN);
-            (is_future, std::cmp::Reverse(side.iter().map(Stretch::length).sum::<Duration>()))
+        let ((older, earlier), (later, newer)) = (before.split_at_mut(first), after.split_at_mut(count));
+        let earlier_fit =
+            older.last().filter(|it| !it.is_suspect).map_or(Fit::Loose, |it| Fit::of(earlier, it.last, to));
+        let later_fit = match newer.first() {
+            Some(next) => Fit::of(later, from, next.first),
+            None => Fit::of(later, from, now).min(Fit::Loose),
         };
-        let wrong = if badness(earlier) > badness(later) { earlier } else { later };
-        wrong.iter_mut().for_each(|it| it.is_suspect = true);
+        let evidence = |side: &[Stretch], fit| (side.iter().all(|it| it.last.since(now) > JUMP_MIN), fit);
+        let length = |side: &[Stretch]| side.iter().map(Stretch::length).sum::<Duration>();
+        let badness = |side: &[Stretch], fit| (evidence(side, fit), std::cmp::Reverse(length(side)));
+        let is_known = evidence(earlier, earlier_fit) != evidence(later, later_fit);
+        let is_earlier = badness(earlier, earlier_fit) > badness(later, later_fit);
+        let (wrong, other, fit) = if is_earlier { (earlier, later, earlier_fit) } else { (later, earlier, later_fit) };
+        if !is_known && length(wrong) > BRIEF_MAX {
+            other.iter_mut().for_each(|it| it.is_suspect = true);
+        }
+        wrong.iter_mut().for_each(|it| (it.is_suspect, it.is_wrong) = (true, is_known || fit == Fit::Exact));
     }
 
     fn push(&mut self, reading: (u64, Time), begins: bool) {
@@ -99,7 +140,14 @@ impl Stretches {
                 stretch.last = stretch.last.max(reading.1);
             }
             None => {
-                self.0.push(Stretch { readings: vec![reading], first: reading.1, last: reading.1, is_suspect: false });
+                self.0.push(Stretch {
+                    readings: vec![reading],
+                    first: reading.1,
+                    last: reading.1,
+                    is_suspect: false,
+                    is_wrong: false,
+                    follows_step: false,
+                });
             }
         }
     }
@@ -118,16 +166,14 @@ impl Stretches {
         // No right clock has shown a time within the jump, so the cluster was down or not archived.
         let is_unseen = |pair: &[Stretch]| {
             let (from, to) = (pair[0].last, pair[1].first);
-            self.0
-                .iter()
-                .all(|it| it.last <= from || to <= it.first || (it.is_suspect && from < it.first && it.last < to))
+            self.0.iter().all(|it| it.last <= from || to <= it.first || it.is_wrong)
         };
         // The jumps to and from a wrong clock pass over many times that they do not concern.
         let trusted: Vec<&[Stretch]> = jumps.iter().copied().filter(|it| !has_suspect(it)).collect();
         match (&passes[..], &trusted[..]) {
             ([], _) if jumps.is_empty() => return Located::Outside,
             ([(only, span)], []) if !only.is_suspect => return Located::Clear(*span),
-            ([], [pair]) if is_unseen(pair) => return Located::Clear(between(pair)),
+            ([], [pair]) if is_unseen(pair) && !pair[1].follows_step => return Located::Clear(between(pair)),
             _ => {}
         }
         let mut candidates: Vec<Span> =
@@ -152,6 +198,9 @@ mod tests {
         Time(second * 1_000_000)
     }
 
+    /// A stretch that begins with this second follows a step of a running clock.
+    const STEPPED_TO: u64 = 1900;
+
     /// Each stretch has a segment of one entry for each of its seconds.
     fn locate(stretches: &[(u64, u64)], has_record: bool, second: u64) -> Located {
         let (mut timeline, mut record, mut end) = (Timeline::default(), Record::default(), 0);
@@ -162,6 +211,7 @@ mod tests {
                     index: end,
                     before: at(stretches[number - 1].1),
                     after: at(first),
+                    is_step: first == STEPPED_TO,
                 });
             }
             for second in first..=last {
@@ -214,8 +264,38 @@ mod tests {
     #[test]
     fn a_time_at_which_the_cluster_was_down_is_clear() {
         assert_eq!(locate(&[(1000, 1009), (1500, 1509)], true, 1200), Located::Clear((10, 10)));
+        assert_eq!(locate(&[(1000, 1009), (STEPPED_TO, 1909)], true, 1200), Located::Doubtful(vec![(10, 10)]));
         let with_wrong_clock = [(1000, 1009), (1500, 1509), (1300, 1301), (1512, 1520)];
         assert_eq!(locate(&with_wrong_clock, true, 1200), Located::Clear((10, 10)));
+    }
+
+    /// The cluster runs without a stop, so the entry of second N has the index N minus the first second.
+    #[test]
+    fn no_time_is_found_in_a_wrong_place_however_long_the_clock_was_wrong() {
+        use rand::{Rng as _, SeedableRng as _};
+        let mut clear = 0;
+        for seed in 0..150 {
+            let rng = &mut rand::rngs::StdRng::seed_from_u64(seed);
+            let (begin, wrong) = (1000, rng.random_range(1020..1200));
+            let right = wrong + rng.random_range(2..300);
+            let (end, offset) = (right + rng.random_range(2..300), rng.random_range(25..600));
+            let shown = |second: u64| if seed % 2 == 0 { second + offset } else { second - offset };
+            let stretches = [(begin, wrong - 1), (shown(wrong), shown(right - 1)), (right, end)];
+            for second in (begin..end).step_by(17) {
+                if let Located::Clear(span) = locate(&stretches, true, second) {
+                    assert_eq!(span.0, second - begin + 1, "seed {seed}: {second} in {stretches:?}");
+                    clear += 1;
+                }
+            }
+        }
+        assert!(clear > 1000, "{clear}");
+    }
+
+    #[test]
+    fn a_long_side_is_not_trusted_for_being_the_longer_one() {
+        assert!(matches!(locate(&[(100, 1000), (400, 1050)], true, 200), Located::Doubtful(_)));
+        let after_stops = [(1000, 1099), (1500, 1600), (1301, 1350)];
+        assert!(matches!(locate(&after_stops, true, 1200), Located::Doubtful(_)));
     }
 
     #[test]

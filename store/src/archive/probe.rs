@@ -6,9 +6,10 @@ use std::time::Duration;
 use fairlead_destination::Destination;
 use tokio::time::Instant;
 
+use super::ledger::Ledger;
 use super::record::Published;
+use super::retention;
 use super::task::{Member, POLL, detached};
-use super::{ledger, retention};
 
 /// How often the destination is read, and how often while that fails or the timeline has no backup yet.
 const READ_EVERY: Duration = Duration::from_secs(60);
@@ -17,12 +18,25 @@ const RETRY_EVERY: Duration = Duration::from_secs(5);
 /// How often a small file is written and deleted, unless that fails.
 const WRITE_EVERY: Duration = Duration::from_secs(10 * 60);
 
-/// Returns the warnings. Blocks.
-fn probe(destination: &Destination, timeline: Option<&str>, file: Option<&str>) -> io::Result<Vec<String>> {
+/// How long a leader may take to publish a record that the members have agreed on.
+const PUBLISH_MAX: Duration = Duration::from_secs(10);
+
+/// The timeline's published record must be of `generation` or a later one. Returns the warnings. Blocks.
+fn probe(
+    destination: &Destination,
+    timeline: Option<&str>,
+    generation: u64,
+    file: Option<&str>,
+) -> io::Result<Vec<String>> {
     let Some(timeline) = timeline else { return destination.directories().map(|_| Vec::new()) };
-    if Published::fetch_intact(destination, timeline)?.is_none() {
+    let Some(published) = Published::fetch_intact(destination, timeline)? else {
         return Err(io::Error::other(format!(
             "{destination} lacks the record of {timeline}: it was emptied or unmounted, or the members do not share it"
+        )));
+    };
+    if published.record.generation < generation {
+        return Err(io::Error::other(format!(
+            "{destination} has an outdated record of {timeline}: the leader cannot write to it, or the members do not share it"
         )));
     }
     let hold = retention::hold_reason(destination)?;
@@ -38,16 +52,19 @@ fn probe(destination: &Destination, timeline: Option<&str>, file: Option<&str>) 
 
 pub(super) async fn run(member: &Member) {
     let file = format!("probe-{:08x}", crc32c::crc32c(member.host.owner().member.as_bytes()));
-    let mut written = None::<Instant>;
+    let (mut written, mut ledger) = (None::<Instant>, Ledger::new());
+    // The generation that must be published by now, and a later one with the time at which it was seen.
+    let (mut due, mut awaited) = (0, None::<(u64, Instant)>);
     loop {
-        let (check, record) = (member.health.wanted_check(), ledger::decode(&member.host.record()));
+        ledger.refresh(&*member.host);
+        let (check, record) = (member.health.wanted_check(), ledger.agreed());
         // The record is published before the first backup begins.
-        let timeline = record.as_ref().filter(|it| !it.backups.is_empty()).map(|it| it.timeline.clone());
+        let timeline = record.filter(|it| !it.backups.is_empty()).map(|it| it.timeline.clone());
         let is_asked = member.health.read(|it| it.probed_check) < check;
         let writes = timeline.is_some() && (is_asked || written.is_none_or(|at| at.elapsed() >= WRITE_EVERY));
         let (destination, name, file) =
             (member.target.destination.clone(), timeline.clone(), writes.then(|| file.clone()));
-        let result = detached(move || probe(&destination, name.as_deref(), file.as_deref())).await;
+        let result = detached(move || probe(&destination, name.as_deref(), due, file.as_deref())).await;
         if writes {
             written = result.as_ref().is_ok_and(Vec::is_empty).then(Instant::now);
         }
@@ -61,6 +78,13 @@ pub(super) async fn run(member: &Member) {
         });
         while Instant::now() < next && member.health.wanted_check() == check {
             tokio::time::sleep(2 * POLL).await;
+            ledger.refresh(&*member.host);
+            let newer = ledger.agreed().map(|it| it.generation).filter(|it| *it > due);
+            awaited = awaited.or(newer.map(|it| (it, Instant::now())));
+            if let Some((generation, _)) = awaited.take_if(|it| it.1.elapsed() >= PUBLISH_MAX) {
+                due = generation;
+                break;
+            }
         }
     }
 }

@@ -34,6 +34,8 @@ pub(super) struct Record {
     /// That of a writer which may have been another cluster's, and the value of `running` until which it holds too.
     pub(super) inherited: Option<(Retention, i64)>,
     pub(super) recipients: Vec<String>,
+    /// Whether `recipients` are those of the timeline that this one began from, and no voter has named a key yet.
+    pub(super) has_parent_keys: bool,
     /// The [`digest`] of the newest backup's recipients.
     pub(super) backup_recipients: u32,
     /// Milliseconds for which the cluster has run, by clocks that nobody can set. Ages are measured in this.
@@ -61,6 +63,8 @@ pub(super) struct Parent {
     pub(super) point: String,
     /// The parent's newest segment when this timeline began. If it still is, the parent had ended by then.
     pub(super) last_segment: Option<String>,
+    /// That of its record then. Without segments, this changes sooner.
+    pub(super) generation: Option<u64>,
 }
 
 /// The process that writes a timeline.
@@ -100,6 +104,9 @@ pub(super) struct Break {
     pub(super) before: Time,
     #[serde(with = "microseconds")]
     pub(super) after: Time,
+    /// Whether the clock was set forward while the leader ran, so that the times between are no stop of the cluster.
+    #[serde(default)]
+    pub(super) is_step: bool,
 }
 
 mod microseconds {
@@ -139,7 +146,9 @@ impl Record {
 
     /// Takes the retention and the keys that the voters want.
     pub(super) fn adopt(&mut self, votes: &Votes) {
-        let recipients = votes.recipients(&self.recipients);
+        self.has_parent_keys &= votes.recipients(&[]).is_empty();
+        let recipients =
+            if self.has_parent_keys { self.recipients.clone() } else { votes.recipients(&self.recipients) };
         if recipients.is_empty() && !self.recipients.is_empty() {
             tracing::warn!(target: "archive", "no voter has --archive-key-file, so the archive is no longer encrypted");
         }
@@ -176,12 +185,11 @@ impl Record {
         self.breaks.insert(self.breaks.partition_point(|it| it.index <= new.index), new);
     }
 
-    /// Forgets what is before `index`.
+    /// Forgets the files before `index`. The breaks stay, because they tell whether the clock was right after them.
     pub(super) fn keep_from(&mut self, index: u64) {
         self.kept_from = index;
         self.backups.retain(|it| it.end >= index);
         self.gaps.retain(|it| it.1 > index);
-        self.breaks.retain(|it| it.index >= index);
     }
 
     /// The index that the newest point must reach.
@@ -289,6 +297,7 @@ mod tests {
                 index,
                 before: Time(1),
                 after: Time(if index == 10 { 0 } else { 2 }),
+                is_step: false,
             });
         }
         assert!(record.backups.len() <= BACKUPS_MAX && (record.backups[0].end, record.newest_end()) == (10, 19_990));

@@ -171,6 +171,9 @@ pub(crate) async fn report(ctx: &Context, wants_check: bool) -> Report {
         report.warnings.push(format!("the destination has not responded within {} s", CHECK_WAIT.as_secs()));
     }
     if let Some(record) = super::ledger::decode(&ctx.members.archive_record()).filter(|_| destination.is_some()) {
+        let advice =
+            "the archive is encrypted to the keys of the timeline that this one began from; set --archive-key-file";
+        report.warnings.extend(record.has_parent_keys.then(|| advice.to_owned()));
         (report.is_encrypted, report.timeline) = (!record.recipients.is_empty(), Some(record.timeline));
     }
     report.member = status.member;

@@ -11,7 +11,7 @@ use crate::{raft, restore};
 /// Begins the name of a command's temporary directory. One in a data directory does not count as data.
 pub const SCRATCH_PREFIX: &str = "fairlead-scratch-";
 
-/// Has the text of a [`NamedPoint`]. It only goes into the record of the first timeline, so nothing needs it.
+/// Has the text of a [`NamedPoint`]. The first timeline names it as its parent, and inherits its keys.
 const PARENT: &str = "member/archive-parent";
 
 /// Notes the point from which a data directory was restored.
@@ -19,11 +19,18 @@ const PARENT: &str = "member/archive-parent";
 /// # Errors
 /// If the file cannot be written.
 pub fn note_parent(data_dir: &Path, point: &NamedPoint) -> io::Result<()> {
-    std::fs::write(data_dir.join(PARENT), format!("{point}\n"))
+    let path = data_dir.join(PARENT);
+    std::fs::write(&path, format!("{point}\n"))?;
+    // Root may restore for another user, under any umask.
+    std::fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o644))
 }
 
-pub(super) fn parent(data_dir: &Path) -> Option<String> {
-    std::fs::read_to_string(data_dir.join(PARENT)).ok()
+pub(super) fn parent(data_dir: &Path) -> io::Result<Option<String>> {
+    let path = data_dir.join(PARENT);
+    match std::fs::read_to_string(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => read.map(Some).map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))),
+    }
 }
 
 /// Compacts a data directory that was restored for a drill up to `compact_revision`, and returns its HashKV. Blocks.

@@ -52,6 +52,11 @@ impl Found {
         Ok(Found { timeline, head: None, published })
     }
 
+    fn as_parent(&self, point: String) -> Parent {
+        let generation = self.published.as_ref().map(|it| it.record.generation);
+        Parent { point, last_segment: self.timeline.head().map(Part::name), generation }
+    }
+
     fn is_empty(&self) -> bool {
         self.published.is_none() && self.timeline.parts().next().is_none()
     }
@@ -124,8 +129,7 @@ pub(super) async fn take_over(member: &Member, term: u64, past: Past<'_>, votes:
             tracing::warn!(target: "archive", parent = parent.timeline.name, timeline = name, "beginning another timeline: {reason}");
             let shared = Position::before(record.end.max(host.archived()).min(position.0));
             let point = NamedPoint { timeline: parent.timeline.name.clone(), position: shared }.to_string();
-            let parent = Parent { point, last_segment: parent.timeline.head().map(Part::name) };
-            begin_record(&mut record, name, Some(parent), position)
+            begin_record(&mut record, name, Some(parent.as_parent(point)), position)
         }
         (None, None, Some(name)) => {
             let destination = member.target.destination.to_string();
@@ -142,7 +146,6 @@ pub(super) async fn take_over(member: &Member, term: u64, past: Past<'_>, votes:
             if host.archived() > 0 {
                 member.report_losses(vec![format!("all files of {first_name} are missing")], false);
             }
-            // A member that is not running yet may be the one with the key.
             let (parent, recipients) = restored_from(member).await?.unzip();
             record.recipients.extend(recipients.into_iter().flatten());
             begin_record(&mut record, first_name, parent, position)
@@ -156,9 +159,6 @@ pub(super) async fn take_over(member: &Member, term: u64, past: Past<'_>, votes:
     (record.cluster, record.writer) = (host.cluster_name(), Owner { term, ..host.owner() });
     record.destination = member.target.destination.to_string();
     record.adopt(votes);
-    if !record.recipients.is_empty() && !ledger::is_replicated(host) {
-        return Err(io::Error::other("encryption begins once every member runs this version; upgrade the others"));
-    }
     ledger.store(host, record).await?;
     Ok(found)
 }
@@ -186,19 +186,31 @@ async fn candidates(member: &Member, first_name: &str, known: Option<String>) ->
 
 /// With the parent's recipients.
 async fn restored_from(member: &Member) -> io::Result<Option<(Parent, Vec<String>)>> {
-    let Some(point) = member.host.restored_from().and_then(|it| it.parse::<NamedPoint>().ok()) else { return Ok(None) };
+    let Some(point) = member.host.restored_from()?.and_then(|it| it.parse::<NamedPoint>().ok()) else {
+        return Ok(None);
+    };
     let (destination, name) = (member.target.destination.clone(), point.timeline.clone());
     let read = move || Ok((Published::fetch_intact(&destination, &name)?, Timeline::list_recent(&destination, name)?));
-    let (published, parent) = detached(read).await?;
-    let recipients = published.map(|it| it.record.recipients).unwrap_or_default();
-    Ok(Some((Parent { point: point.to_string(), last_segment: parent.head().map(Part::name) }, recipients)))
+    let (published, timeline) = detached(read).await?;
+    let recipients = published.as_ref().map(|it| it.record.recipients.clone()).unwrap_or_default();
+    Ok(Some((Found { timeline, head: None, published }.as_parent(point.to_string()), recipients)))
 }
 
 /// The agreed retention and keys carry over to a fork.
 fn begin_record(record: &mut Record, timeline: String, parent: Option<Parent>, (end, revision): (u64, i64)) -> Found {
     let Record { retention, recipients, running, .. } = std::mem::take(record);
-    let name = timeline.clone();
-    *record = Record { timeline, parent, retention, recipients, running, end, revision, ..Record::default() };
+    let (name, has_parent_keys) = (timeline.clone(), !recipients.is_empty());
+    *record = Record {
+        timeline,
+        parent,
+        retention,
+        recipients,
+        has_parent_keys,
+        running,
+        end,
+        revision,
+        ..Record::default()
+    };
     Found { timeline: Timeline { name, ..Timeline::default() }, ..Found::default() }
 }
 

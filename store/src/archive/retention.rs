@@ -42,6 +42,10 @@ pub fn hold_reason(destination: &Destination) -> io::Result<Option<String>> {
         Ok(text) => Ok(Some(String::from_utf8_lossy(&text).trim().replace(char::is_control, " "))),
         Err(error) if error.kind() == ErrorKind::InvalidData => Ok(Some(String::new())),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        // Another user, such as root, has written it.
+        Err(error) if error.kind() == ErrorKind::PermissionDenied && destination.exists(HOLD)? => {
+            Ok(Some("its reason is not readable".to_owned()))
+        }
         Err(error) => Err(error),
     }
 }
@@ -60,6 +64,8 @@ pub(super) fn kept_from(record: &Record, backups: &[Part]) -> Option<u64> {
 
 /// The files before `kept_from`, in the order of deletion.
 pub(super) fn expired(timeline: &Timeline, kept_from: u64) -> Vec<Part> {
+    // The record may have advanced while a leader wrote to another disk.
+    let kept_from = kept_from.min(timeline.backups.last().map_or(0, |it| it.end));
     // The newest segment stays, because it proves whose timeline this is.
     let needed_from = kept_from.min(timeline.head().map_or(0, |it| it.end));
     let backups = timeline.backups.iter().filter(|it| it.end < kept_from);
@@ -122,6 +128,7 @@ mod tests {
                 deleted += 1;
                 assert!(after.backups.iter().all(|it| after.chain(it).end == before.chain(it).end), "seed {seed}");
             }
+            assert!(before.backups.last().is_none_or(|newest| !expired(&before, u64::MAX).contains(newest)));
             let count = count as usize;
             assert!(after.backups.len() >= count.min(before.backups.len()), "seed {seed}");
             assert!(after.backups.len() <= count || after.backups[1].end > 60 - seconds, "seed {seed}");

@@ -24,7 +24,8 @@ impl Archive {
     /// What makes a timeline's newest point or its times less certain.
     pub(super) fn doubts(&self, timeline: &Timeline) -> Vec<String> {
         let stretches = Stretches::of(timeline, self.now);
-        let steps = stretches.steps_back().map(|(index, from, to)| {
+        let first = timeline.parts().map(|it| it.end).min().unwrap_or(0);
+        let steps = stretches.steps_back().filter(|it| it.0 >= first).map(|(index, from, to)| {
             let revision = timeline.revision_before(index).unwrap_or_default();
             format!("in {}, the clock went back from {from} to {to}, near revision {revision}", timeline.name)
         });

@@ -53,7 +53,9 @@ impl Witness {
             ticked => ticked.map(|at| at.elapsed() + JUMP_MIN),
         };
         if is_back || unseen.is_some_and(|limit| new.time.since(last.time) > limit) {
-            return Some(Break { from: last.next.min(index), index, before: last.time, after: new.time });
+            let is_step =
+                is_same_term && self.ticked.is_some_and(|at| new.time.since(last.time) > at.elapsed() + JUMP_MIN);
+            return Some(Break { from: last.next.min(index), index, before: last.time, after: new.time, is_step });
         }
         if new.time < last.time {
             self.last = Some(Reading { next: new.next, ..last });
@@ -72,15 +74,21 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn jumps_are_found_and_slow_entries_and_idle_backlogs_are_none() {
+        let jump = |from, index, before, after, is_step| {
+            Some(Break { from, index, before: at(before), after: at(after), is_step })
+        };
         let mut witness = Witness::after(5, at(100), 1);
         assert_eq!(witness.entry(5, 1, at(95)), None, "stamped before the segment, and applied after it");
         assert_eq!(witness.entry(6, 1, at(101)), None);
         assert_eq!(witness.entry(7, 1, at(500)), None, "a backlog");
-        assert_eq!(witness.entry(9, 2, at(497)), Some(Break { from: 8, index: 9, before: at(500), after: at(497) }));
+        assert_eq!(witness.entry(9, 2, at(497)), jump(8, 9, 500, 497, false));
         assert_eq!(witness.tick(10, 2, at(498)), None);
         assert_eq!(witness.entry(10, 2, at(498)), None);
-        assert_eq!(witness.entry(11, 2, at(900)), Some(Break { from: 11, index: 11, before: at(498), after: at(900) }));
-        assert_eq!(witness.tick(12, 2, at(499)), Some(Break { from: 12, index: 12, before: at(900), after: at(499) }));
-        assert_eq!(witness.entry(13, 3, at(520)), Some(Break { from: 12, index: 13, before: at(499), after: at(520) }));
+        assert_eq!(witness.entry(11, 2, at(900)), jump(11, 11, 498, 900, true));
+        assert_eq!(witness.tick(12, 2, at(499)), jump(12, 12, 900, 499, false));
+        assert_eq!(witness.entry(13, 3, at(520)), jump(12, 13, 499, 520, false));
+        assert_eq!(witness.tick(14, 3, at(520)), None);
+        tokio::time::advance(std::time::Duration::from_secs(60)).await;
+        assert_eq!(witness.tick(14, 3, at(580)), jump(14, 14, 520, 580, false), "a pause");
     }
 }

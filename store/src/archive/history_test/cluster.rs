@@ -192,8 +192,8 @@ impl Host for Process {
         "model".to_owned()
     }
 
-    fn restored_from(&self) -> Option<String> {
-        self.cluster.state().restored.as_ref()?.parent.clone()
+    fn restored_from(&self) -> io::Result<Option<String>> {
+        Ok(self.cluster.state().restored.as_ref().and_then(|it| it.parent.clone()))
     }
 
     fn own_time(&self) -> Time {

@@ -103,11 +103,10 @@ impl World {
                 self.pass(2, false).await;
             }
         }
-        // Two right clocks correct the third.
-        if self.ground.members == 1 {
-            let (from, to) = (began.plus(-3 * SECOND), self.now().plus(3 * SECOND));
-            self.site().doubtful.extend([(from.plus(offset), to.plus(offset)), (from, to)]);
-        }
+        // Two right clocks correct the third, at the next comparison.
+        let ended = if self.ground.members == 1 { self.now() } else { began };
+        let (from, to) = (began.plus(-3 * SECOND), ended.plus(3 * SECOND));
+        self.site().doubtful.extend([(from.plus(offset), to.plus(offset)), (from, to)]);
     }
 
     /// A member leads while its `--archive-to` is forgotten.

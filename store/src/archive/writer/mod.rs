@@ -153,7 +153,9 @@ impl Writer {
             let is_due = is_last || self.uploaded.is_none_or(|at| at.elapsed() >= member.interval);
             while !self.upload_changes(member, ledger, is_due).await? && is_last {}
         }
-        self.publish(member, ledger, is_last, None).await?;
+        if !self.publish(member, ledger, is_last).await? {
+            return Ok(false);
+        }
         // With segments only after an upload, so that no backup is prepared for a destination that is down.
         if !is_last && (!has_changes || self.uploaded != uploaded) {
             self.back_up(member, ledger, backups, has_changes).await?;

@@ -13,6 +13,7 @@ use super::super::task::{Member, detached};
 use super::{Writer, nothing_before};
 use crate::apply::VERSION;
 use crate::apply::stamp::Stamp;
+use crate::log::Entry;
 use crate::planted::{self, NamedBug};
 use crate::raft;
 
@@ -21,6 +22,11 @@ const EARLY_BYTES: usize = 4 << 20;
 
 /// The upload of a smaller segment is repeated soon if it hangs.
 const SMALL_BYTES: usize = 256 << 10;
+
+/// One for each entry of commands.
+fn stamps(entries: &[Entry]) -> impl Iterator<Item = Option<Stamp>> {
+    entries.iter().filter(|entry| entry.payload.first() == Some(&VERSION)).map(|entry| Stamp::of(&entry.payload))
+}
 
 impl Writer {
     /// Uploads a segment if it `is_due` or large enough. Returns `false` if entries were left for the next one.
@@ -113,8 +119,7 @@ impl Writer {
         count: usize,
         exact: Option<(i64, Option<super::Time>)>,
     ) -> io::Result<()> {
-        let commands = self.pending[..count].iter().filter(|entry| entry.payload.first() == Some(&VERSION));
-        let stamps: Vec<Option<Stamp>> = commands.map(|entry| Stamp::of(&entry.payload)).collect();
+        let stamps: Vec<Option<Stamp>> = stamps(&self.pending[..count]).collect();
         let newest = stamps.iter().map(|stamp| stamp.map_or_else(|| member.host.now(), |it| it.time)).max();
         let time = newest.max(exact.and_then(|it| it.1)).unwrap_or(self.head.time);
         let at_least = || stamps.iter().flatten().map(|it| it.revision).fold(self.head.revision, i64::max);
@@ -149,7 +154,9 @@ impl Writer {
             segment.entries.iter_mut().take(8).for_each(|entry| entry.payload = raft::seed::blank_entry());
         }
         let (began, recipients) = (Instant::now(), self.is_replicated.then(|| ledger.present().recipients));
-        let is_replaced = |it: &&Part| it.is_empty() && it.end == part.first;
+        // Before entries without times, an empty segment shows until when nothing changed.
+        let has_times = stamps(&segment.entries).all(|it| it.is_some());
+        let is_replaced = |it: &&Part| has_times && it.is_empty() && it.end == part.first;
         let replaced: Vec<Part> = self.timeline.segments.iter().filter(is_replaced).copied().collect();
         let (target, timeline, old) = (member.target.clone(), self.timeline.name.clone(), replaced.clone());
         let upload = detached(move || {

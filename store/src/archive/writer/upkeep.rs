@@ -48,7 +48,7 @@ impl Writer {
                 if is_last || !member.host.has_quorum().await || member.host.status().leading != Some(self.term) {
                     return Ok(false);
                 }
-                self.publish(member, ledger, false, Some(claim)).await?;
+                self.put_record(member, ledger, false, Some(claim)).await?;
                 tracing::warn!(target: "archive", timeline = self.timeline.name, "a copy of this cluster has asked for its timeline, and will begin another");
             }
             Some(published) if self.uploads.contains(&Some(published.upload)) => {}
@@ -58,18 +58,35 @@ impl Writer {
         Ok(true)
     }
 
-    /// Uploads the record if it has changed, or has something to tell.
+    /// Uploads the record if it has changed or `is_released`. It is read first, because replacing it would hide that it was lost.
+    /// Returns `false` if another process has replaced it.
     pub(super) async fn publish(
+        &mut self,
+        member: &Member,
+        ledger: &mut Ledger,
+        is_released: bool,
+    ) -> io::Result<bool> {
+        if !self.is_replicated || (self.state(ledger) == self.published && !is_released) {
+            return Ok(true);
+        }
+        self.guarded = None;
+        if !self.guard(member, ledger, is_released).await? {
+            return Ok(false);
+        }
+        self.put_record(member, ledger, is_released, None).await.map(|()| true)
+    }
+
+    fn state(&self, ledger: &Ledger) -> Option<(u64, u64)> {
+        ledger.agreed().map(|it| (it.generation, self.archived.0))
+    }
+
+    async fn put_record(
         &mut self,
         member: &Member,
         ledger: &Ledger,
         is_released: bool,
         rejected: Option<u32>,
     ) -> io::Result<()> {
-        let state = ledger.agreed().map(|it| (it.generation, self.archived.0));
-        if !self.is_replicated || (state == self.published && !is_released && rejected.is_none()) {
-            return Ok(());
-        }
         let (record, upload) = (self.record(ledger), simulated::number() as u32);
         // The next leader has taken over.
         if record.writer.term != self.term {
@@ -78,7 +95,7 @@ impl Writer {
         let published = Published { record, upload, is_released, rejected, ..Published::default() };
         self.uploads[1] = Some(upload);
         member.quickly(move |destination| published.put(destination)).await?;
-        (self.uploads, self.published) = ([Some(upload), None], state);
+        (self.uploads, self.published) = ([Some(upload), None], self.state(ledger));
         Ok(())
     }
 
@@ -102,9 +119,6 @@ impl Writer {
             (record.backed_up, record.backup_recipients) = (record.running, backups.recipients);
         }
         record.adopt(votes);
-        if !record.recipients.is_empty() && !self.is_replicated {
-            return Err(io::Error::other("encryption begins once every member runs this version; upgrade the others"));
-        }
         let saved = ledger.agreed().map_or(record.running, |it| it.running);
         if record != before || record.running.abs_diff(saved) >= 1000 * RELIST.as_secs() {
             ledger.store(&*member.host, record.clone()).await?;
@@ -158,14 +172,21 @@ impl Writer {
         let mut record = self.record(ledger);
         let is_hold_known = self.held.is_some_and(|at| at.elapsed() < CHECK_MAX);
         if let Some(index) = retention::kept_from(&record, &self.timeline.backups).filter(|_| !is_hold_known) {
-            if member.quickly(retention::hold_reason).await?.is_some() {
+            let hold = member.quickly(retention::hold_reason).await;
+            if !matches!(hold, Ok(None)) {
                 self.held = Some(Instant::now());
+                // Uploads do not depend on expiry.
+                if let Err(error) = hold {
+                    member.report_deletion(Err(error));
+                }
             } else {
                 record.keep_from(index);
                 ledger.store(&*member.host, record).await?;
                 self.timeline.backups.retain(|it| it.end >= index);
                 // A full destination rejects it. It is then published after the deletion.
-                self.publish(member, ledger, false, None).await.ok();
+                if let Ok(false) = self.publish(member, ledger, false).await {
+                    return Ok(());
+                }
                 self.swept = None;
             }
         }

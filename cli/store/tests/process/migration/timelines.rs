@@ -70,6 +70,14 @@ async fn a_copy_of_a_stopped_member_expires_none_of_its_files() {
     put(&copy.client(), "/k").await;
     assert!(eventually(async || copy.log().matches("archived a backup").count() >= 3).await);
     assert_eq!(ranges(&archive).await[0]["firstRevision"], 1);
+
+    // Once the original is back, the copy's changes are not taken for its own.
+    put(&copy.client(), "/k").await;
+    copy.stop(Signal::TERM).await;
+    original.start(&fairlead()).await;
+    assert!(eventually(async || listing(&archive).await["timelines"].as_array().unwrap().len() == 2).await);
+    let error = snapshot(&archive, "extract . ../copied.db --to-revision 3").await.unwrap_err();
+    assert!(error.contains("choose one with --timeline"), "{error}");
 }
 
 #[tokio::test]
@@ -136,6 +144,23 @@ async fn one_member_s_flags_shorten_no_retention_and_doctor_names_the_member_tha
     let counts =
         [count("ok", "has revision 1 of"), count("warn", "not the majority's"), count("fail", "do not share it")];
     assert_eq!(counts, [1; 3], "{checks:#?}");
+}
+
+#[tokio::test]
+async fn followers_notice_a_leader_that_archives_elsewhere() {
+    let (directory, mut servers) = (tempfile::tempdir().unwrap(), Server::cluster(3));
+    start(&mut servers, directory.path()).await;
+    archived(directory.path(), 1, 1).await;
+    servers[0].stop(Signal::TERM).await;
+    servers[0].flags += " --leader-priority=1";
+    let elsewhere = servers[0].path("not-shared");
+    start(&mut servers[..1], &elsewhere).await;
+    let is_noticed = async || Page::of(&servers[1].url()).await.unwrap().sum("fairlead_archive_problems") > 0.0;
+    assert!(
+        eventually(is_noticed).await && servers[1].log().contains("has an outdated record"),
+        "{}",
+        servers[1].log()
+    );
 }
 
 #[tokio::test]
@@ -215,4 +240,17 @@ pub(super) async fn encryption(seen: &mut Seen) {
     fs::write(later, changed).unwrap();
     program(&directory, "snapshot extract archive again.db --key-file=secret").await.unwrap();
     assert!(snapshot(&directory, "changes plain.db").await.unwrap().contains("PUT /a-secret-name"));
+
+    // The restored cluster is started without the key.
+    node.kill().await;
+    let peer = crate::node::url(node.peer_port);
+    let member = format!("--name=default --initial-advertise-peer-urls={peer} --initial-cluster=default={peer}");
+    program(&directory, &format!("snapshot restore archive --key-file=secret --data-dir=again {member}"))
+        .await
+        .unwrap();
+    node.add("--data-dir=again --archive-key-file=");
+    node.start().await;
+    assert!(eventually(async || ranges(&archive).await.last().unwrap()["timeline"] != range["timeline"]).await);
+    let backup = ranges(&archive).await.pop().unwrap()["backups"][0].as_str().unwrap().to_owned();
+    assert!(fs::read(backup).unwrap().starts_with(b"age-encryption.org/v1"));
 }
