@@ -38,6 +38,7 @@ pub(crate) use help::{usage, version};
 pub(crate) use logging::{LogFormat, LogLevel};
 pub use logging::{LogOutput, Logging};
 pub(crate) use notice::Notice;
+pub(crate) use precedence::UNSTARTED;
 
 use settings::Settings;
 

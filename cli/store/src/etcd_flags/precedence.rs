@@ -24,6 +24,9 @@ use super::settings::{Origin, Settings};
 use super::table::{self, Effect, Flag};
 use super::value;
 
+/// An empty file in a data directory, from its restore until its first start.
+pub(crate) const UNSTARTED: &str = "member/UNSTARTED";
+
 /// What `etcdctl member add` and `member replace` print.
 const JOINING: [&str; 4] = ["name", "initial-cluster", "initial-advertise-peer-urls", "initial-cluster-state"];
 
@@ -97,6 +100,8 @@ pub(super) fn merge(given: &mut Settings, file: Settings, path: &Path) -> Result
     let mut merge = Merge { given, file, path };
     let directory = merge.choose_data_dir()?;
     let occupant = data_dir::occupant(&directory);
+    // No settings have been used on restored data yet, so none may open it.
+    let user = if directory.join(UNSTARTED).exists() { Occupant::Nothing } else { occupant };
     let is_first_start = !data_dir::has_member(&directory);
     let by_variable = |name| merge.given.origin(name) == Some(Origin::Environment);
     let joins = by_variable("initial-cluster")
@@ -111,8 +116,8 @@ pub(super) fn merge(given: &mut Settings, file: Settings, path: &Path) -> Result
             _ if agrees => Verdict::Applies,
             _ if flag.name == "wal-dir" => merge.wal_dir(origin, occupant),
             _ if joins && JOINING.contains(&flag.name) => Verdict::Applies,
-            Some(class) if origin == Origin::Flag => merge.flag(flag, class, occupant),
-            Some(class) => merge.variable(flag, class, occupant, is_first_start),
+            Some(class) if origin == Origin::Flag => merge.flag(flag, class, user, is_first_start),
+            Some(class) => merge.variable(flag, class, user, is_first_start),
             None => Verdict::Applies,
         };
         merge.carry_out(flag.name, verdict)?;
@@ -185,9 +190,11 @@ impl Merge<'_> {
         }
     }
 
-    fn flag(&self, flag: &Flag, class: Class, occupant: Occupant) -> Verdict {
+    fn flag(&self, flag: &Flag, class: Class, occupant: Occupant, is_first_start: bool) -> Verdict {
         let is_default = value::same(flag.kind, self.given.text(flag.name), flag.default);
         match (occupant, class) {
+            // The file says `existing`.
+            _ if flag.name == "initial-cluster-state" && is_default && is_first_start => FOUNDS,
             (_, Class::Identity | Class::Founding) => Verdict::Applies,
             (Occupant::Etcd, _) => IMPORTING,
             (Occupant::Nothing, Class::Protection) if is_default => OPENS,

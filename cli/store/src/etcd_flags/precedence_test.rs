@@ -213,6 +213,16 @@ fn single_variables_apply_are_ignored_or_conflict() {
 }
 
 #[test]
+fn a_flag_founds_no_cluster_that_the_file_joins() {
+    let root = tempfile::tempdir().unwrap();
+    let file = [("data-dir", root.path().display().to_string()), ("initial-cluster-state", "existing".into())].into();
+    let start = || read(&file, &Source::new(), &[("initial-cluster-state", "new".into())].into()).map(drop);
+    assert!(start().unwrap_err().contains("which cluster this member is in"));
+    touch(&root.path().join(FAIRLEAD));
+    start().unwrap();
+}
+
+#[test]
 fn a_log_in_the_variables_wal_dir_is_not_abandoned() {
     let root = tempfile::tempdir().unwrap();
     let path = |name| root.path().join(name).display().to_string();

@@ -142,7 +142,10 @@ async fn serve_store(
         let Some(discovered) = discovered else { return Ok(()) };
         discovered?;
     }
+    let unstarted = config.data_dir.join(etcd_flags::UNSTARTED);
     let store = Store::build_with(config, options, Seams::real()).await?.with_client_policy(policy);
+    // If it stays, it only makes the next start's checks stricter.
+    std::fs::remove_file(unstarted).ok();
     let ready = store.ready();
     let _notifying = AbortOnDropHandle::new(fairlead_task::spawn(async {
         ready.await;

@@ -224,6 +224,26 @@ async fn a_cluster_shrinks_only_while_it_is_healthy_and_a_removed_pod_stays_out(
 }
 
 #[tokio::test]
+async fn pods_that_return_with_a_given_up_cluster_do_not_become_ready() {
+    let mut pods = Pods::founded().await;
+    for pod in [1, 2] {
+        pods.kill(pod).await;
+    }
+    pods.logs(0, "waiting for a quorum").await;
+    pods.expect(0, "prepare --members=1 --timeout=1s", false, "only while it has a quorum").await;
+    std::fs::write(pods.path("size"), "1").unwrap();
+    pods.expect(0, "recover", true, "founded a cluster in p-0").await;
+    let votes = async || pods.log(0).split_once("previous data aside").is_some_and(|it| it.1.contains("member votes"));
+    assert!(eventually(votes).await, "{}", pods.log(0));
+    std::fs::write(pods.path("size"), "3").unwrap();
+    [1, 2].into_iter().for_each(|pod| pods.start(pod));
+    assert!(eventually(async || pods.root(1).range(kv::key("key")).await.is_ok()).await, "the old cluster serves");
+    pods.logs(1, "different clusters").await;
+    pods.expect(1, "status", false, "different clusters").await;
+    pods.expect(0, "status", true, "votes and serves").await;
+}
+
+#[tokio::test]
 async fn after_two_lost_volumes_only_a_command_on_the_survivor_founds_a_cluster() {
     let mut pods = Pods::founded().await;
     let revision = pods.has_key(2).await;

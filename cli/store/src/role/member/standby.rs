@@ -6,6 +6,7 @@ use std::io::{BufRead as _, IsTerminal as _, Read as _, Write as _};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use fairlead_http::resolve;
 use fairlead_store::archive::bumped_revision;
 use fairlead_store::config::{Config, InitialCluster, Url};
 use fairlead_store::recovery::{Position, Salvage, Stopped};
@@ -45,7 +46,8 @@ pub(super) fn run(args: &Args, runtime: &Runtime) -> Result<()> {
     let position = standby(&stopped, &location)?;
     let (own, others): (Vec<_>, Vec<_>) = stopped.members().into_iter().partition(|it| it.id == position.member);
     let config = cluster_of_one(&location, &position.name, &own[0].peer_ur_ls)?;
-    if connection.endpoints.is_empty() {
+    // ETCDCTL_ENDPOINTS often names the local member.
+    if !args.connection.has_endpoints() {
         connection.endpoints = others.iter().flat_map(|it| it.client_ur_ls.clone()).collect();
     }
     runtime.block_on(require_silence(&position, &connection))?;
@@ -129,7 +131,7 @@ async fn require_silence(own: &Position, connection: &Connection) -> Result<()> 
                     eprintln!("warning: the learner {:?} at {url} has more of the log than this one", other.name);
                 }
             }
-            Err(error) if error.to_lowercase().contains("certificate") || error.contains("it RUNS") => bail!(
+            Err(error) if accepts_connections(url, connection).await? => bail!(
                 "nothing was changed: something runs at {url}, and cannot be asked: {error}. Check --cacert, --cert and \
                  --key; if it is no member, name the old site's other URLs by --endpoints"
             ),
@@ -137,6 +139,12 @@ async fn require_silence(own: &Position, connection: &Connection) -> Result<()> 
         }
     }
     Ok(())
+}
+
+async fn accepts_connections(url: &str, connection: &Connection) -> Result<bool> {
+    let url = Url::parse(url.trim_end_matches('/'))?;
+    let connected = tokio::time::timeout(connection.connect.timeout, resolve::connect(url.host(), url.port())).await;
+    Ok(connected.is_ok_and(|it| it.is_ok()))
 }
 
 fn confirm(voters: &[String]) -> Result<()> {

@@ -51,8 +51,8 @@ pub(super) struct View {
 pub(super) enum Own {
     /// `added` is the learner that this process has added, and that has had no directory yet.
     Empty { added: Option<u64> },
-    /// `was_listed`: the cluster has listed this member since the pod was created.
-    Member { cluster: u64, id: u64, was_listed: bool },
+    /// `was_listed`: the cluster has listed this member since the pod was created. `is_removed`: a peer has told it of its removal.
+    Member { cluster: u64, id: u64, was_listed: bool, is_removed: bool },
 }
 
 /// What a pod does next.
@@ -83,6 +83,8 @@ pub(super) enum Reason {
     Surplus,
     /// The member was removed while this pod ran.
     Removed,
+    /// The cluster neither lists the member nor has removed it, so it may be older than this pod's data.
+    Unlisted,
 }
 
 /// What a shrinking cluster does next.
@@ -106,9 +108,9 @@ impl View {
         2 * voters.clone().filter(|it| counts(it) && self.is_healthy(listing.cluster, it)).count() > voters.count()
     }
 
-    fn has_rival(&self, listing: &Listing) -> bool {
-        let is_rival =
-            |pod: &Pod| matches!(*pod, Pod::Member { cluster, has_quorum: true, .. } if cluster != listing.cluster);
+    /// Whether a cluster other than `own` serves.
+    pub(super) fn has_rival(&self, own: u64) -> bool {
+        let is_rival = |pod: &Pod| matches!(*pod, Pod::Member { cluster, has_quorum: true, .. } if cluster != own);
         self.pods.iter().any(is_rival)
     }
 }
@@ -119,7 +121,7 @@ pub(super) fn decide(ordinal: usize, own: Own, view: &View) -> Step {
         let is_new = matches!(own, Own::Empty { .. }) && founding_obstacles(ordinal, view).is_empty();
         return Step::Wait(if is_new { Reason::NoCluster } else { Reason::NoQuorum });
     };
-    if view.has_rival(listing) {
+    if view.has_rival(listing.cluster) {
         return Step::Wait(Reason::OtherCluster);
     }
     let step = match own {
@@ -130,12 +132,13 @@ pub(super) fn decide(ordinal: usize, own: Own, view: &View) -> Step {
             None => Step::AddLearner,
         },
         Own::Member { cluster, .. } if cluster != listing.cluster => return Step::Wait(Reason::OtherCluster),
-        Own::Member { id, was_listed, .. } => match listing.members.iter().find(|it| it.id == id) {
+        Own::Member { id, was_listed, is_removed, .. } => match listing.members.iter().find(|it| it.id == id) {
             Some(listed) if listed.is_learner => Step::Promote(id),
             Some(_) => return Step::Serve,
             // A cluster shrinks before its pods are deleted, and such a pod must not undo that.
             None if was_listed => return Step::Wait(Reason::Removed),
-            None => Step::SetAside,
+            None if is_removed => Step::SetAside,
+            None => return Step::Wait(Reason::Unlisted),
         },
     };
     if ordinal >= view.size {
@@ -172,6 +175,6 @@ pub(super) fn shrink(view: &View) -> Shrink {
     let Some(next) = next else { return Shrink::Done };
     let staying = listing.members.iter().filter(|it| !it.is_learner && !is_surplus(it));
     let healthy = staying.clone().filter(|it| is_healthy(it)).count();
-    let is_safe = healthy == view.size && 2 * healthy > staying.count() && !view.has_rival(listing);
+    let is_safe = healthy == view.size && 2 * healthy > staying.count() && !view.has_rival(listing.cluster);
     if is_safe && view.has_majority(listing, |_| true) { Shrink::Remove(next.id) } else { Shrink::Unsafe }
 }

@@ -67,7 +67,12 @@ impl World {
 
     fn step(&mut self, pod: usize) -> Step {
         let Slot { data, added, was_listed, .. } = self.slots[pod];
-        let own = data.map_or(Own::Empty { added }, |(cluster, id)| Own::Member { cluster, id, was_listed });
+        let own = data.map_or(Own::Empty { added }, |(cluster, id)| Own::Member {
+            cluster,
+            id,
+            was_listed,
+            is_removed: true,
+        });
         let (step, had_quorum) = (decide(pod, own, &self.view()), self.has_quorum());
         match step {
             Step::Wait(reason) => {
@@ -193,6 +198,15 @@ fn no_view_of_three_pods_allows_a_change_without_two_healthy_voters() {
         assert_eq!(step == Step::Remove(0), second == 0 && third == 0 && own != 3, "{view:?}");
         assert!(matches!(step, Step::Remove(0) | Step::Wait(_)), "{view:?}");
     }
+}
+
+#[test]
+fn data_that_a_rolled_back_majority_does_not_know_is_not_set_aside() {
+    let pods = std::array::from_fn(|at| Pod::Member { cluster: 1, id: at as u64, has_quorum: at > 0, last: (1, 1) });
+    let members = Vec::from_iter((0..3).map(|pod| Listed { id: pod as u64, pod: Some(pod), is_learner: false }));
+    let view = View { size: 3, pods, listing: Some(Listing { cluster: 1, members }) };
+    let step = |is_removed| decide(0, Own::Member { cluster: 1, id: 9, was_listed: false, is_removed }, &view);
+    assert_eq!([step(false), step(true)], [Step::Wait(Reason::Unlisted), Step::SetAside]);
 }
 
 #[test]

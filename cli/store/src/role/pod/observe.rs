@@ -16,7 +16,9 @@ pub(super) struct Observation {
     pub(super) members: Vec<pb::Member>,
     /// The pods that are voters with a quorum.
     voters: Vec<(usize, u64)>,
-    /// A client of the first of them.
+    /// The largest number of voters that any pod's member knows.
+    pub(super) known_voters: usize,
+    /// A client of the first voter with a quorum.
     client: Option<Client>,
     /// By ordinal, why a pod's member does not respond.
     failures: Vec<String>,
@@ -31,11 +33,19 @@ async fn position(settings: &Settings, ordinal: usize) -> Result<Position> {
 pub(super) async fn pods(settings: &Settings, size: usize) -> Observation {
     let responses = join_all((0..PODS_MAX).map(|at| join(position(settings, at), status::of_pod(settings, at)))).await;
     let view = View { size, pods: [Pod::Silent; PODS_MAX], listing: None };
-    let mut seen = Observation { view, members: Vec::new(), voters: Vec::new(), client: None, failures: Vec::new() };
+    let mut seen = Observation {
+        view,
+        members: Vec::new(),
+        voters: Vec::new(),
+        known_voters: 0,
+        client: None,
+        failures: Vec::new(),
+    };
     for (at, (position, status)) in responses.into_iter().enumerate() {
         seen.failures.push(position.as_ref().err().map(|error| format!("{error:#}")).unwrap_or_default());
         seen.view.pods[at] = match (position, status) {
             (Ok(Position { cluster, member: id, has_quorum, term, index, voters, .. }), _) => {
+                seen.known_voters = seen.known_voters.max(voters.len());
                 seen.voters.extend((has_quorum && voters.contains(&id)).then_some((at, id)));
                 Pod::Member { cluster, id, has_quorum, last: (term, index) }
             }
@@ -47,9 +57,8 @@ pub(super) async fn pods(settings: &Settings, size: usize) -> Observation {
     seen
 }
 
-/// Queries the pods, and lists the members if there is a quorum.
-pub(super) async fn cluster(settings: &Settings, size: usize) -> Result<Observation> {
-    let mut seen = pods(settings, size).await;
+/// Adds the list of members to the result of [`pods`], if there is a quorum.
+pub(super) async fn list(settings: &Settings, mut seen: Observation) -> Result<Observation> {
     let Some(&(at, id)) = seen.voters.first() else { return Ok(seen) };
     let client = settings.connection.client(&[settings.client_url(at).to_string()])?;
     let list = client.member_list(true).await.context("cannot list the members")?;
@@ -111,6 +120,10 @@ impl Observation {
                     self.view.size
                 )
             }
+            Reason::Unlisted => format!(
+                "the cluster does not know this pod's member. If this lasts, the other volumes may be older than this one: see \
+                 docs/helm.md, and keep this pod's claim. Now {pods}"
+            ),
             Reason::Removed => {
                 "this pod's member has been removed from the cluster. To join again, delete the pod".to_owned()
             }

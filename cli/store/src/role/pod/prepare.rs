@@ -45,16 +45,20 @@ pub(super) async fn run(settings: &Settings, args: &Args) -> Result<()> {
 
 /// Returns whether no member is left to remove.
 async fn step(settings: &Settings, size: usize) -> Result<bool> {
-    let seen = match observe::cluster(settings, size).await {
+    let pods = observe::pods(settings, size).await;
+    let has_surplus = pods.known_voters > size || pods.view.pods[size..].iter().any(|it| *it != Pod::Silent);
+    let seen = match observe::list(settings, pods).await {
         Ok(seen) => seen,
         // As after a change of root's password. The upgrade may be what corrects it.
-        Err(error) if observe::pods(settings, size).await.view.pods[size..].iter().all(|it| *it == Pod::Silent) => {
+        Err(error) if !has_surplus => {
             eprintln!("warning: {error:#}");
             return Ok(true);
         }
         Err(error) => return Err(error),
     };
-    match shrink(&seen.view) {
+    // Surplus pods that are down still have their data.
+    let is_blind = seen.view.listing.is_none() && seen.known_voters > size;
+    match if is_blind { Shrink::Unsafe } else { shrink(&seen.view) } {
         Shrink::Done => Ok(true),
         Shrink::Remove(id) => {
             seen.client()?.member_remove(id).await.with_context(|| format!("cannot remove member {id:x}"))?;

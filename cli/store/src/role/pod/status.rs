@@ -3,6 +3,7 @@
 //! `/livez` fails only if a member that has responded stops doing so. So no wait, restore or import is cut short by the probe.
 //! Any other path gets the [`Status`].
 
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,7 +15,7 @@ use fairlead_http::server::{Handler, Server};
 use fairlead_store::config::Url;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::settings::Settings;
 use super::volume::Volume;
@@ -28,6 +29,7 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 pub(super) struct Status {
     host: String,
     pub(super) is_empty: bool,
+    is_unrivalled: bool,
     message: String,
 }
 
@@ -44,6 +46,8 @@ pub(super) struct State {
     pub(super) message: String,
     /// Whether the running member has passed its liveness check once. `None` while no member runs.
     pub(super) has_responded: Option<bool>,
+    /// Whether the pods were queried since the member's start, and no other cluster served. Only then is the pod ready.
+    pub(super) is_unrivalled: bool,
 }
 
 impl Board {
@@ -58,7 +62,8 @@ impl Board {
     async fn respond(&self, path: &str) -> http::Response<Body> {
         if path != "/livez" {
             let (host, message) = (self.settings.host(self.settings.ordinal), self.state().message.clone());
-            let status = Status { host, is_empty: self.volume.is_empty(), message };
+            let is_unrivalled = self.state().is_unrivalled;
+            let status = Status { host, is_empty: self.volume.is_empty(), is_unrivalled, message };
             return http::Response::new(serde_json::to_string(&status).expect("strings have a JSON form").into());
         }
         let is_armed = self.state().has_responded;
@@ -111,16 +116,16 @@ pub(super) async fn of_pod(settings: &Settings, ordinal: usize) -> Result<Status
     Ok(status)
 }
 
-/// `pod status`: fails unless the member is a voter that serves.
+/// `pod status`: fails unless the member is a voter that serves, and no pod serves another cluster.
 pub(super) async fn print(settings: &Settings) -> Result<()> {
-    let Err(error) = check(settings, "/readyz").await else {
-        println!("the member votes and serves");
-        return Ok(());
-    };
-    match fetch(settings, &local(&settings.status)).await {
-        Ok(status) if !status.message.is_empty() => bail!(status.message),
-        _ => Err(error),
+    let checked = check(settings, "/readyz").await;
+    match (checked, fetch(settings, &local(&settings.status)).await) {
+        (Ok(()), Ok(status)) if !status.is_unrivalled => bail!(status.message),
+        (Ok(()), _) => println!("the member votes and serves"),
+        (Err(_), Ok(status)) if !status.message.is_empty() => bail!(status.message),
+        (Err(error), _) => return Err(error),
     }
+    Ok(())
 }
 
 /// Binds the port. Like the member's listeners, `0.0.0.0` includes IPv6.
@@ -133,10 +138,10 @@ pub(super) async fn bind(url: &Url) -> Result<TcpListener> {
     TcpListener::bind((url.host(), url.port())).await.with_context(|| format!("cannot listen on {url}"))
 }
 
-/// Serves until it is dropped. Further connections wait in the listener's queue.
+/// Serves until it is dropped. Beyond the limit the oldest connection is closed, so that idle ones do not hold up a probe.
 pub(super) async fn serve(listener: TcpListener, board: Arc<Board>) {
-    let (server, slots) = (Server::default(), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
-    while let Ok(slot) = Arc::clone(&slots).acquire_owned().await {
+    let (server, mut open) = (Server::default(), VecDeque::<AbortOnDropHandle<()>>::new());
+    loop {
         let Ok((stream, _)) = listener.accept().await else {
             tokio::time::sleep(ACCEPT_BACKOFF).await;
             continue;
@@ -147,8 +152,10 @@ pub(super) async fn serve(listener: TcpListener, board: Arc<Board>) {
             async move { Ok::<_, Infallible>(board.respond(&path).await) }
         });
         let connection = server.serve_http1(Box::new(stream), handler);
-        fairlead_task::spawn(async move {
-            drop((tokio::time::timeout(CONNECTION_TIME_MAX, connection).await, slot));
-        });
+        open.retain(|it| !it.is_finished());
+        open.truncate(CONNECTIONS_MAX - 1);
+        open.push_front(AbortOnDropHandle::new(fairlead_task::spawn(async move {
+            drop(tokio::time::timeout(CONNECTION_TIME_MAX, connection).await);
+        })));
     }
 }

@@ -119,8 +119,11 @@ impl Supervisor<'_> {
             tokio::time::sleep(PAUSE).await;
         } else if status.success() {
             self.is_removed = true;
-        } else {
-            bail!("the member has failed ({status}). If its data is damaged, delete this pod's claim and then the pod");
+        } else if !self.board.volume.is_founding() {
+            bail!(
+                "the member has failed ({status}). If its data is damaged and the other pods serve, delete this pod's claim and \
+                 then the pod"
+            );
         }
         Ok(())
     }
@@ -129,13 +132,18 @@ impl Supervisor<'_> {
     async fn step(&mut self) -> Result<Duration> {
         let Board { settings, volume, .. } = self.board;
         let own = match volume.identity() {
-            Some(it) => {
-                Own::Member { cluster: it.cluster, id: it.member, was_listed: volume.was_listed_in(&self.pod)? }
-            }
+            Some(it) => Own::Member {
+                cluster: it.cluster,
+                id: it.member,
+                was_listed: volume.was_listed_in(&self.pod)?,
+                is_removed: self.is_removed,
+            },
             None if self.member.is_none() && volume.is_empty() => Own::Empty { added: self.added },
             None => return Ok(SHORT_PAUSE),
         };
-        let seen = observe::cluster(settings, settings::read_size()?).await?;
+        let pods = observe::pods(settings, settings::read_size()?).await;
+        self.board.state().is_unrivalled = matches!(own, Own::Member { cluster, .. } if !pods.view.has_rival(cluster));
+        let seen = observe::list(settings, pods).await?;
         let step = decide(settings.ordinal, own, &seen.view);
         if matches!(step, Step::Promote(_) | Step::Serve) {
             self.is_removed = false;
@@ -207,6 +215,7 @@ impl Supervisor<'_> {
         command.envs(initial_cluster.map(|it| ("ETCD_INITIAL_CLUSTER", it)));
         self.member = Some(command.spawn().context("cannot start the member")?);
         self.board.state().has_responded = Some(false);
+        self.board.state().is_unrivalled = false;
         self.report("the member is starting".to_owned());
         Ok(())
     }

@@ -17,6 +17,7 @@ use fairlead_store::snapshot_file::Summary;
 use serde_json::json;
 
 use super::source::{PointFlags, Scratch, Source, describe};
+use crate::etcd_flags::UNSTARTED;
 use crate::role::member::location::Location;
 
 /// Flags.
@@ -249,7 +250,9 @@ fn bump(flags: &Restore, revision: i64, known: i64, members: usize) -> u64 {
 
 fn restore(flags: &Restore, file: &Path, config: &Config, options: Options) -> Result<Summary> {
     if !flags.replace {
-        return Ok(restore_with(file, config, restore::engine(), options)?);
+        let summary = restore_with(file, config, restore::engine(), options)?;
+        File::create(config.data_dir.join(UNSTARTED))?;
+        return Ok(summary);
     }
     let location = Location::new(&config.data_dir, config.wal_dir.as_deref());
     let stopped = location.open()?;

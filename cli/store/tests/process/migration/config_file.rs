@@ -48,6 +48,26 @@ async fn debians_variables_do_not_hide_the_data_that_etcd_has_in_the_files_direc
 }
 
 #[tokio::test]
+async fn a_flag_does_not_open_restored_data_before_its_first_start() {
+    let mut node = configured("data-dir: data\n", &[]);
+    node.start().await;
+    let etcd = async |directory, line: &str| {
+        let mut command = Command::new(crate::PROGRAM);
+        super::harness::output(command.args(line.split(' ')).current_dir(directory)).await.unwrap()
+    };
+    etcd(node.path(""), &format!("snapshot save saved.db --endpoints={}", url(node.client_port))).await;
+    node.kill().await;
+    fs::remove_dir_all(node.path("data")).unwrap();
+    let peer = &node.peer_url;
+    let member = format!("--initial-advertise-peer-urls={peer} --initial-cluster=default={peer}");
+    etcd(node.path(""), &format!("snapshot restore saved.db --data-dir=data {member}")).await;
+    let error = node.fails_with(&format!("--listen-client-urls=http://0.0.0.0:{}", node.client_port)).await;
+    assert!(error.contains("would expose the new member"), "{error}");
+    node.start().await;
+    assert!(!node.path("data/member/UNSTARTED").exists());
+}
+
+#[tokio::test]
 async fn bitnamis_variables_do_not_open_a_member_whose_file_demands_certificates() {
     let mut node = configured("", &[("ETCD_CLIENT_CERT_AUTH", "false"), ("ETCD_AUTO_TLS", "false")]);
     let plain = url(node.client_port);
