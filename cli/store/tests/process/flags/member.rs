@@ -129,8 +129,10 @@ pub(super) async fn compaction(seen: &mut Seen) {
     seen.check(&node, "compaction-batch-limit", steps >= 5.0);
 
     // The revision mode first compacts after five minutes; here it only shows in how the retention is read.
+    let mut node = Node::new("http", "--auto-compaction-retention=200ms --auto-compaction-mode=revision");
+    node.start().await;
+    let counts_revisions = node.log().contains("as many revisions as it has nanoseconds");
     let mut node = Node::new("http", "--auto-compaction-retention=200ms --auto-compaction-mode=periodic");
-    let counts_revisions = node.fails_with("--auto-compaction-mode=revision").await.contains("number of revisions");
     node.start().await;
     let client = node.client();
     for _ in 0..2 {
