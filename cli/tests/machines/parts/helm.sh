@@ -60,8 +60,20 @@ grow_and_shrink() {
     members | diff members.before -
     is "$(pod_uids)" "$before"
 }
+are_gone() {
+    local uids
+    uids=$(kubectl get pods -o jsonpath='{.items[*].metadata.uid}') && ! grep -qFf <(printf '%s\n' "$@") <<<"$uids"
+}
+# kubectl's own wait can hang if a pod is created again at once (kubernetes#135562).
+delete_pods() {
+    local grace=$1 uids
+    shift
+    uids=$(kubectl get pods "$@" -o jsonpath='{.items[*].metadata.uid}')
+    kubectl delete pods "$@" --grace-period="$grace" --wait=false >/dev/null
+    eventually are_gone $uids
+}
 lose_all_pods() {
-    kubectl delete pods etcd-{0,1,2} --grace-period=1
+    delete_pods 1 etcd-{0,1,2}
     eventually serves 3
     members | diff members.before -
 }
@@ -72,7 +84,7 @@ lose_one_volume() {
 }
 lose_volumes() {
     kubectl delete pvc "${@/#/store-}" --wait=false >/dev/null
-    kubectl delete pods "$@" >/dev/null
+    delete_pods -1 "$@"
 }
 
 logs 1 'the server is ready'
