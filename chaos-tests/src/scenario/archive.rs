@@ -41,8 +41,8 @@ pub(super) fn full(setting: &Setting) -> Plan {
         (around(27_000), 2_000, Role::All, Spec::Transfer { every_ms: 600 }),
         (around(31_000), 5_000, Role::All, OUTAGE),
         (around(33_000), 300, Role::All, Spec::Kill),
-        // Last, because a restart would reset the count of gaps.
-        (around(42_000), 2_000, Role::All, OVERFLOW),
+        // Last, because a restart would reset the count of gaps. After the kill of all, a new leader first waits 12 s for the old one.
+        (around(56_000), 2_000, Role::All, OVERFLOW),
     ];
     let mut plan = archived("archive", setting, rows);
     // Members would purge the log during each outage, if the archive did not hold it.
