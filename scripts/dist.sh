@@ -92,7 +92,7 @@ stage() (
         mkdir -p "$units"
         # With its path, because systemd could otherwise find the system's etcd.
         sed -e 's,^ExecStart=fairlead store,ExecStart=/usr/local/bin/etcd,' \
-            -e "s,^Documentation=.*,Documentation=file:/usr/local/share/doc/$product/docs/production.md," \
+            -e "s,^Documentation=.*,Documentation=file:/usr/local/share/doc/$product/docs/store/production.md," \
             packaging/systemd/fairlead-store.service >"$units/fairlead-store.service"
         return
     fi

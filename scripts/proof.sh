@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Without arguments, renews the results of docs/reliability.md within a time limit: see scripts/results. With names, runs those long
-# tests at their full length. docs/testing.md lists the names and the variables.
+# tests at their full length. docs/develop/testing.md lists the names and the variables.
 #
 # Programs, output, benchmark tables and chaos histories go to PROOF_DIR, by default a directory per commit in the user's cache.
 # Most runs are tests of `make test`, which FAIRLEAD_PROOF=1 makes run all their rounds.
@@ -202,7 +202,7 @@ say() {
         "$FAIRLEAD_KUBERNETES_BIN/kube-apiserver" --version || return 4
         tests cli-tests "$1::"
         ;;
-    *) fail "there is no long run named $1: see docs/testing.md" ;;
+    *) fail "there is no long run named $1: see docs/develop/testing.md" ;;
     esac
 }
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Builds the workspace's tests and runs them side by side. docs/testing.md describes the schedule and the report.
+"""Builds the workspace's tests and runs them side by side. docs/develop/testing.md describes the schedule and the report.
 
 It builds only the binaries that the selection needs, and starts each as soon as it is built. No test is run twice.
 A build error, a crash, a timeout and an empty selection all fail the run.

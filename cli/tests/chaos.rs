@@ -53,8 +53,9 @@ fn scenarios_of_the_control_plane_are_listed_and_say_what_they_lack() {
 /// Runs the manual's command that starts with these words, with `out` in place of its directory.
 #[track_caller]
 fn assert_documented(start: &str, out: &str, words: &str) {
-    let mut lines = include_str!("../../docs/chaos.md").lines().filter_map(|it| it.strip_prefix("$ fairlead chaos "));
-    let line = lines.find(|line| line.starts_with(start)).expect("docs/chaos.md has this command");
+    let mut lines =
+        include_str!("../../docs/chaos/running.md").lines().filter_map(|it| it.strip_prefix("$ fairlead chaos "));
+    let line = lines.find(|line| line.starts_with(start)).expect("docs/chaos/running.md has this command");
     let args = line.split_whitespace().take_while(|word| *word != "#").map(|word| word.replacen("runs", out, 1));
     assert_status(&args.collect::<Vec<_>>().iter().map(String::as_str).collect::<Vec<_>>(), 0, words);
 }

@@ -19,7 +19,8 @@ use harness::{Demo, assert_nothing_left, break_the_store, level, patient_store, 
 
 /// What a reader of the manual is promised to see.
 fn assert_readme_is_true(heard: &HashSet<String>) {
-    let readme = std::fs::read_to_string(std::env::current_dir().unwrap().join("../docs/local-cluster.md")).unwrap();
+    let readme =
+        std::fs::read_to_string(std::env::current_dir().unwrap().join("../docs/cluster/local-cluster.md")).unwrap();
     let (_, transcript) = readme.split_once("<!-- DEMO TRANSCRIPT: begin").unwrap();
     let (transcript, _) = transcript.split_once("<!-- DEMO TRANSCRIPT: end").unwrap();
     let lines: Vec<_> =

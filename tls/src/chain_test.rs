@@ -12,7 +12,7 @@ const CHAINS: &str = include_str!("../testdata/chains.txt");
 /// The time at which Go verified the chains.
 const NOW: i64 = 1_800_000_000;
 
-/// The cases in which our verdict is not Go's. `docs/certificates.md` lists them for users.
+/// The cases in which our verdict is not Go's. `docs/store/certificates.md` lists them for users.
 const DIFFERENCES: [&str; 7] = [
     "absolute name for x.test.",
     "CA with a P-224 key",

@@ -14,11 +14,11 @@ use crate::authn::Peer;
 
 const CORPUS: &str = include_str!("../../tests/fixtures/corpus-1.36.txt");
 const DEFINITION: &str = include_str!("../../tests/fixtures/crd-foos.json");
-const COMPATIBILITY: &str = include_str!("../../../docs/kubernetes-compatibility.md");
+const COMPATIBILITY: &str = include_str!("../../../docs/reference/kubernetes-compatibility.md");
 
 /// How many answers the corpus has: none may fall out of it unseen.
 const ANSWERS: usize = 34;
-/// Cases that ours answers in another way, each with the words of `docs/kubernetes-compatibility.md` that give the reason.
+/// Cases that ours answers in another way, each with the words of `docs/reference/kubernetes-compatibility.md` that give the reason.
 const DIFFERENT: &[(&str, &str)] = &[("openapi3", "the hashes in `/openapi/v3` differ")];
 
 /// How long a client waits that does not say it.
@@ -166,7 +166,7 @@ fn every_answer_of_the_corpus_has_a_case_and_every_difference_a_reason() {
     let page = COMPATIBILITY.split_whitespace().collect::<Vec<_>>().join(" ");
     for (name, reason) in DIFFERENT {
         assert!(cases.iter().any(|case| case.name == *name), "there is no case {name}");
-        assert!(page.contains(reason), "docs/kubernetes-compatibility.md does not say that {reason}");
+        assert!(page.contains(reason), "docs/reference/kubernetes-compatibility.md does not say that {reason}");
     }
 }
 

@@ -1,5 +1,5 @@
 //! Every verb of every kind that the server tells of, done through the whole handler as clients do it, in JSON, YAML and protobuf,
-//! with each type of patch; custom resources among them. `docs/kubernetes-compatibility.md` shows the same kinds and no others.
+//! with each type of patch; custom resources among them. `docs/reference/kubernetes-compatibility.md` shows the same kinds and no others.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -16,7 +16,7 @@ use crate::authn::Peer;
 const SAMPLES: &str = include_str!("../../tests/fixtures/kinds.txt");
 pub(super) const DEFINITION: &str = include_str!("../../tests/fixtures/crd-foos.json");
 /// From the folder of the crate; read when the test runs, since another one writes it.
-const PAGE: &str = "../docs/kubernetes-compatibility.md";
+const PAGE: &str = "../docs/reference/kubernetes-compatibility.md";
 
 pub(super) const OBJECTS: &str = "
 {apiVersion: v1, kind: Namespace, metadata: {name: a}}

@@ -32,11 +32,11 @@ push_images() {
 
 start_ours() {
     build_image
-    start_node 1 "$(manual cluster.md 'fairlead server')" --apiserver-arg=$COMPACTION
+    start_node 1 "$(manual cluster/setup.md 'fairlead server')" --apiserver-arg=$COMPACTION
     logs 1 'the server is ready'
-    profile[1]=$(manual cluster.md KUBECONFIG= | grep ^export)
-    TOKEN=$(on 1 "$(manual cluster.md agent-token)")
-    start_node 2 "$(manual cluster.md 'fairlead agent')"
+    profile[1]=$(manual cluster/setup.md KUBECONFIG= | grep ^export)
+    TOKEN=$(on 1 "$(manual cluster/setup.md agent-token)")
+    start_node 2 "$(manual cluster/setup.md 'fairlead agent')"
 }
 
 # upstream MACHINE COMPONENT PROGRAM [FLAG...]

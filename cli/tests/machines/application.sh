@@ -1,4 +1,4 @@
-# An application with a claim, and the cluster of docs/components.md. KUBECTL is the machine whose profile has a kubeconfig.
+# An application with a claim, and the cluster of docs/cluster/components.md. KUBECTL is the machine whose profile has a kubeconfig.
 KUBECTL=4
 
 # deploy_application NAME NODE: a Deployment on that node, which serves the content of its claim.
@@ -27,7 +27,7 @@ check_application() {
 # run_component MACHINE NAME TEXT [FLAG...]: starts the manual's line that has the text, with its log in nN-NAME.log.
 run_component() {
     local machine=$1 name=$2 line
-    line=$(manual components.md "$3" | grep -F -- "$3")
+    line=$(manual cluster/components.md "$3" | grep -F -- "$3")
     shift 3
     on "$machine" "echo \$\$ >n$machine-$name.pid; ${line%% && *}; exec ${LAUNCHER:-} ${line#* && } ${*@Q}" >>"n$machine-$name.log" 2>&1 &
     disown
@@ -46,19 +46,19 @@ run_nodeagent() {
 
 # start_control_plane [FLAG...]: writes the files and starts n4's part. The flags are for the controllers.
 start_control_plane() {
-    on 4 "$(manual components.md 'fairlead components')" >components.log
+    on 4 "$(manual cluster/components.md 'fairlead components')" >components.log
     run_component 4 apiserver 'fairlead apiserver'
     run_component 4 controllers 'fairlead controllers' "$@"
     run_component 4 scheduler 'fairlead scheduler'
-    eventually on 4 "$(manual components.md rights.yaml)"
-    profile[4]=$(manual components.md rights.yaml | grep ^export)
+    eventually on 4 "$(manual cluster/components.md rights.yaml)"
+    profile[4]=$(manual cluster/components.md rights.yaml | grep ^export)
 }
 
 # The members, a client certificate for Kubernetes, the image, and machines 4 and 5.
 prepare_machines() {
     configure_members
     start_members
-    on 1 "$(manual external-store.md 'certs client')" >/dev/null
+    on 1 "$(manual cluster/external-store.md 'certs client')" >/dev/null
     build_image
     for machine in 4 5; do boot $machine; done
 }

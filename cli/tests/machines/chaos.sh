@@ -1,4 +1,4 @@
-# docs/chaos-your-store.md on the three members of docs/production.md. Defines functions for the parts.
+# docs/chaos/your-store.md on the three members of docs/store/production.md. Defines functions for the parts.
 #
 # The members run on machines 1 to 3, and STORE_COMMAND starts one. The client runs on the bridge, where no fault reaches it.
 CHAOS_ACCESS=(--endpoints=https://10.0.0.1:2379,https://10.0.0.2:2379,https://10.0.0.3:2379
@@ -19,7 +19,7 @@ resume_member() {
 restore_members() {
     local machine token=restored-$EPOCHSECONDS
     for machine in 1 2 3; do kill_member $machine; done
-    for machine in 1 2 3; do on $machine "$(manual backup.md 'snapshot restore' | sed "s/restored-1/$token/")"; done
+    for machine in 1 2 3; do on $machine "$(manual store/backup.md 'snapshot restore' | sed "s/restored-1/$token/")"; done
     for machine in 1 2 3; do start_member $machine; done
 }
 
@@ -47,7 +47,7 @@ END
     (($(grep -c 'the leader is' chaos.log) >= 4)) || fail "a fault has not deposed the leader: $(cat chaos.log)"
 }
 
-# Requires lost writes to be reported when a backup from the run's first seconds is restored as docs/backup.md says.
+# Requires lost writes to be reported when a backup from the run's first seconds is restored as docs/store/backup.md says.
 judge_restore() {
     cat >faults.yaml <<END
 faults:

@@ -98,22 +98,22 @@ readonly READY_NODES="kubectl get nodes --no-headers | awk '\$2 == \"Ready\" { p
 first_server() {
     build_image
     for machine in 1 2 3; do boot $machine; done
-    start_node 1 "$(manual cluster.md 'fairlead server')" "$@"
+    start_node 1 "$(manual cluster/setup.md 'fairlead server')" "$@"
     logs 1 'the server is ready'
-    on 1 "$(manual cluster.md KUBECONFIG=)" >/dev/null
-    profile[1]=$(manual cluster.md KUBECONFIG= | grep ^export)
+    on 1 "$(manual cluster/setup.md KUBECONFIG=)" >/dev/null
+    profile[1]=$(manual cluster/setup.md KUBECONFIG= | grep ^export)
 }
 
 deploy() {
     eventually prints 1 "$READY_NODES" 'n1 n2 n3'
     eventually prints 1 "kubectl get nodes -o jsonpath='{..taints}'" ''
-    on 1 "$(manual cluster.md 'create deployment')" >/dev/null
+    on 1 "$(manual cluster/setup.md 'create deployment')" >/dev/null
 }
 
 # add_agents [FLAG...]: starts agents on n2 and n3.
 add_agents() {
-    TOKEN=$(on 1 "$(manual cluster.md agent-token)")
-    for machine in 2 3; do start_node $machine "$(manual cluster.md 'fairlead agent')" "$@"; done
+    TOKEN=$(on 1 "$(manual cluster/setup.md agent-token)")
+    for machine in 2 3; do start_node $machine "$(manual cluster/setup.md 'fairlead agent')" "$@"; done
     for machine in 2 3; do logs $machine 'the agent is ready'; done
 }
 
@@ -135,16 +135,16 @@ pods_are_reached() {
     done <<<"$pods"
 }
 
-# Boots machines 1 to 3, and gives them the certificates and the configuration of docs/production.md.
+# Boots machines 1 to 3, and gives them the certificates and the configuration of docs/store/production.md.
 configure_members() {
     for machine in 1 2 3; do boot $machine; done
-    on 1 "$(manual production.md 'certs init')" >/dev/null
+    on 1 "$(manual store/production.md 'certs init')" >/dev/null
     for machine in 1 2 3; do
-        on $machine "$(manual production.md 'certs member'); cp ca.crt \$NAME.crt \$NAME.key /etc/fairlead" >/dev/null
-        on $machine "$(manual production.md 'cat >')"
-        profile[machine]=$(manual production.md 'export ETCDCTL_ENDPOINTS')
+        on $machine "$(manual store/production.md 'certs member'); cp ca.crt \$NAME.crt \$NAME.key /etc/fairlead" >/dev/null
+        on $machine "$(manual store/production.md 'cat >')"
+        profile[machine]=$(manual store/production.md 'export ETCDCTL_ENDPOINTS')
     done
-    STORE_COMMAND=$(manual production.md 'fairlead store')
+    STORE_COMMAND=$(manual store/production.md 'fairlead store')
 }
 
 start_members() {

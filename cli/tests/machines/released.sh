@@ -2,7 +2,7 @@
 build_image
 for machine in 1 2; do
     boot $machine
-    profile[machine]=$(manual cluster.md KUBECONFIG= | grep ^export)
+    profile[machine]=$(manual cluster/setup.md KUBECONFIG= | grep ^export)
 done
 
 # The fixture's journal and logs must not expire.

@@ -1,4 +1,4 @@
-//! The life of the cluster of `docs/production.md`: set-up, monitoring, membership changes, a lost quorum and a restore.
+//! The life of the cluster of `docs/store/production.md`: set-up, monitoring, membership changes, a lost quorum and a restore.
 
 use regex::Regex;
 
@@ -47,7 +47,7 @@ impl Cluster {
 }
 
 fn set_up() -> Cluster {
-    let (mut page, machines) = (Page::open("production.md"), Machines::new());
+    let (mut page, machines) = (Page::open("store/production.md"), Machines::new());
     machines.run(1, &page.next("certs init"));
     let [issue, configure, start] = ["certs member", "cat >", "fairlead store"].map(|text| page.next(text));
     let mut cluster = Cluster { members: Vec::new(), machines, issue, configure, start };
@@ -64,7 +64,7 @@ fn set_up() -> Cluster {
     };
     assert_eq!([request(2379, "admin"), request(2380, "n1"), request(2380, "admin")], [true, true, false]);
 
-    let mut certificates = Page::open("certificates.md");
+    let mut certificates = Page::open("store/certificates.md");
     assert_eq!(cluster.machines.run(1, &certificates.next("certs list")).lines().count(), 9);
     assert!(cluster.machines.run(1, &certificates.next("renew ca")).contains("n1.example.com"));
     cluster.machines.run(1, "cp ca.crt n1.crt /etc/fairlead");
@@ -78,8 +78,8 @@ fn set_up() -> Cluster {
 }
 
 fn monitor(cluster: &Cluster) {
-    let scrape = Page::open("monitoring.md").next("/metrics");
-    let named = read("docs/monitoring.md") + &read("docs/alerts.yml");
+    let scrape = Page::open("store/monitoring.md").next("/metrics");
+    let named = read("docs/store/monitoring.md") + &read("docs/alerts.yml");
     let metric = Regex::new(r"[` (]((?:etcd|fairlead)_[a-z_]+)").unwrap();
     let mut missing: Vec<_> = metric.captures_iter(&named).map(|found| found[1].to_owned()).collect();
     assert!(missing.len() > 10, "{missing:?}");
@@ -95,7 +95,7 @@ fn monitor(cluster: &Cluster) {
 }
 
 fn troubleshoot(cluster: &Cluster) {
-    let mut page = Page::open("troubleshooting.md");
+    let mut page = Page::open("runbooks/troubleshooting.md");
     assert!(cluster.machines.run(1, &page.next("doctor --config-file")).contains("cert-chain"));
     assert!(cluster.machines.run(1, &page.next("doctor --endpoints")).contains("cluster"));
     let revision = "REVISION=$(etcdctl put scratch 1 -w fields | sed -n 's/^\"Revision\" : //p')";
@@ -128,7 +128,7 @@ fn recover(cluster: &mut Cluster) {
 }
 
 fn change_members(cluster: &mut Cluster) {
-    let mut page = Page::open("membership.md");
+    let mut page = Page::open("store/membership.md");
     let old = cluster.member("n3");
     cluster.members.pop();
     cluster.machines.run(3, "rm -r /var/lib/fairlead/data");
@@ -174,7 +174,7 @@ fn the_production_cluster_is_set_up_monitored_changed_and_restored() {
     monitor(&cluster);
     troubleshoot(&cluster);
 
-    let mut backup = Page::open("backup.md");
+    let mut backup = Page::open("store/backup.md");
     cluster.get(1, "greeting");
     cluster.machines.run(1, &backup.next("snapshot save"));
     assert!(cluster.machines.run(1, &backup.next("snapshot status")).contains("TOTAL KEYS"));

@@ -74,7 +74,7 @@ fn the_configuration_page_matches_the_help_texts() {
 fn the_controller_page_quotes_the_example() {
     let compact = |code: &str| code.split_whitespace().collect::<String>();
     let example = compact(&read("client/examples/controller.rs"));
-    let excerpts = blocks(&read("docs/writing-a-controller.md"), "rust");
+    let excerpts = blocks(&read("docs/develop/writing-a-controller.md"), "rust");
     assert!(!excerpts.is_empty());
     for excerpt in excerpts {
         assert!(example.contains(&compact(&excerpt)), "not in client/examples/controller.rs:\n{excerpt}");

@@ -80,7 +80,7 @@ pods_are_connected() {
     while read -r name _; do inside "$name" "$script" || return; done <<<"$pods"
 }
 
-# Sets up a server on n1 and an agent on n2 by docs/cluster.md, with its Deployment, unless they exist.
+# Sets up a server on n1 and an agent on n2 by docs/cluster/setup.md, with its Deployment, unless they exist.
 cluster() {
     [ ! -e "$KUBECONFIG" ] || return 0
     local flags='FAIRLEAD_ARGS=--image-archive /srv/web.tar --image-archive /srv/plain.tar --nodeagent-arg=--network-backend=ipip'
@@ -91,13 +91,13 @@ cluster() {
     boot 1 2
     for machine in 1 2; do tar -c web.tar plain.tar | on $machine 'tar -xmC /srv'; done
     on 1 "install -m 600 /dev/stdin /etc/fairlead/server.env; timeout $PATIENCE systemctl enable -q --now fairlead-server" <<<"$flags"
-    printf '%s\n' "$flags" FAIRLEAD_SERVER=https://10.0.0.1:6443 "FAIRLEAD_TOKEN=$(on 1 "$(manual cluster.md agent-token)")" |
+    printf '%s\n' "$flags" FAIRLEAD_SERVER=https://10.0.0.1:6443 "FAIRLEAD_TOKEN=$(on 1 "$(manual cluster/setup.md agent-token)")" |
         on 2 "install -m 600 /dev/stdin /etc/fairlead/agent.env; timeout $PATIENCE systemctl enable -q --now fairlead-agent"
     on 1 'cat /var/lib/fairlead/server/admin.kubeconfig' >"$KUBECONFIG"
     for machine in 1 2; do eventually is_ready node/n$machine; done
     eventually prints '' field nodes '{..taints}'
     step 'a Deployment and a Service'
-    bash -ec "$(manual cluster.md 'create deployment')" >/dev/null
+    bash -ec "$(manual cluster/setup.md 'create deployment')" >/dev/null
     kubectl expose deployment web --port=80 --type=NodePort >/dev/null
     eventually pods_are_connected
 }

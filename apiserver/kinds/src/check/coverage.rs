@@ -1,4 +1,4 @@
-//! What `docs/kubernetes-compatibility.md` shows of each built-in kind: made from the table of resources and from those of tests.
+//! What `docs/reference/kubernetes-compatibility.md` shows of each built-in kind: made from the table of resources and from those of tests.
 //!
 //! Tables of tests tell how many objects they hold where [`ASKED`] is set; the test below runs its own program so, and counts.
 //! That a server does what the page says is tested where the server is (`apiserver/src/process/every_kind_test.rs`).
@@ -13,7 +13,7 @@ use fairlead_api::schema::resources::{self, Resource};
 const ASKED: &str = "FAIRLEAD_TABLES_TELL";
 const MARK: &str = "rows of a table: ";
 
-const PAGE: &str = "../../docs/kubernetes-compatibility.md";
+const PAGE: &str = "../../docs/reference/kubernetes-compatibility.md";
 const BEGIN: &str = "<!-- Generated from here: UPDATE=1 make test TEST=the_page_shows -->\n";
 const END: &str = "<!-- End of the generated table -->";
 const HEAD: &str = "| kind | version | verbs | subresources | invalid creates | invalid updates | valid objects |\n|---|---|---|---|---|---|---|\n";

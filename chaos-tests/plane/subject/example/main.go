@@ -1,7 +1,7 @@
 // An example operator for `fairlead chaos run controller`. It gives each Database a PersistentVolumeClaim and deletes the
 // claim with the Database.
 //
-// It has a deliberate stale-read bug, which --fixed corrects. See docs/testing-an-operator.md.
+// It has a deliberate stale-read bug, which --fixed corrects. See docs/chaos/testing-an-operator.md.
 package main
 
 import (

@@ -1,4 +1,4 @@
-# docs/cluster.md: one server and two agents run a Deployment.
+# docs/cluster/setup.md: one server and two agents run a Deployment.
 step 'a server'
 first_server --load-balancer-pool=10.0.1.7-10.0.1.7
 

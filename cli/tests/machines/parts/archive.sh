@@ -1,4 +1,4 @@
-# docs/cluster-archive.md, with a directory: rotations of the CAs in a drill and in a later timeline; damage; a lone backup; encryption.
+# docs/cluster/archive.md, with a directory: rotations of the CAs in a drill and in a later timeline; damage; a lone backup; encryption.
 readonly DATA=/var/lib/fairlead/server
 boot 1
 profile[1]='export KUBECONFIG=admin.kubeconfig'

@@ -1,13 +1,13 @@
-# docs/cluster.md: names, pod ranges and addresses that change under a cluster; the machine's resolver; a shutdown; uninstalling.
+# docs/cluster/setup.md: names, pod ranges and addresses that change under a cluster; the machine's resolver; a shutdown; uninstalling.
 field() { echo "kubectl get $1 -o jsonpath='{$2}'"; }
 first_server
-TOKEN=$(on 1 "$(manual cluster.md agent-token)")
+TOKEN=$(on 1 "$(manual cluster/setup.md agent-token)")
 
 step 'two agents with one name'
 # The paused controllers sign no certificate, so both agents find the name free.
 controllers=$(component 1 controllers)
 on 1 "kill -STOP $controllers"
-for machine in 2 3; do start_node $machine "$(manual cluster.md 'fairlead agent')" --node-name=twin; done
+for machine in 2 3; do start_node $machine "$(manual cluster/setup.md 'fairlead agent')" --node-name=twin; done
 for machine in 2 3; do logs $machine 'started a component'; done
 on 1 "kill -CONT $controllers"
 eventually test -s n2.status -o -s n3.status
@@ -54,12 +54,12 @@ for machine in 1 2 3; do stop $machine; done
 set_address 1 10.0.0.11
 rejects 1 'fairlead server' 'start the server with --node-ip'
 rejects 1 'fairlead server --node-ip 10.0.0.99' "lacks the server's address 10.0.0.99"
-start_node 1 "NEW_IP=10.0.0.11"$'\n'"$(manual cluster.md 'server --node-ip')"
+start_node 1 "NEW_IP=10.0.0.11"$'\n'"$(manual cluster/setup.md 'server --node-ip')"
 logs 1 'the server is ready'
 stop 1
 start_node 1 'fairlead server'
 logs 1 'the server is ready'
-prints 1 "$(manual cluster.md store.env) | cut -d, -f4,5" 'https://10.0.0.11:2380, https://10.0.0.11:2379'
+prints 1 "$(manual cluster/setup.md store.env) | cut -d, -f4,5" 'https://10.0.0.11:2380, https://10.0.0.11:2379'
 for machine in 2 3; do start_node $machine 'fairlead agent --server https://10.0.0.11:6443'; done
 eventually prints 1 "$READY_NODES" 'n1 n2 n3'
 eventually pods_are_reached

@@ -1,4 +1,4 @@
-# docs/cluster.md: clocks that are unset or ahead, and are then corrected. libfaketime reads the offset from the file `offset`.
+# docs/cluster/setup.md: clocks that are unset or ahead, and are then corrected. libfaketime reads the offset from the file `offset`.
 library=$(compgen -G '/usr/lib*/*/faketime/libfaketimeMT.so.1') || fail 'there is no libfaketime'
 readonly FAKED="export LD_PRELOAD=$library FAKETIME_TIMESTAMP_FILE=$PWD/offset FAKETIME_CACHE_DURATION=1 FAKETIME_DONT_FAKE_MONOTONIC=1"$'\n'
 set_clock() { echo "$1" >offset.new; mv offset.new offset; }
@@ -19,7 +19,7 @@ works() {
 }
 build_image
 for machine in 1 2; do boot $machine; done
-profile[1]=$(manual cluster.md KUBECONFIG= | grep ^export)
+profile[1]=$(manual cluster/setup.md KUBECONFIG= | grep ^export)
 
 step 'the first start waits in 1970'
 set_clock "-$(($(date +%s) - 600))"
@@ -38,8 +38,8 @@ logs 1 'the server is ready'
 works restarted 1
 
 step 'a server and an agent jump 400 days ahead, and back'
-TOKEN=$(on 1 "$(manual cluster.md agent-token)")
-start_node 2 "$FAKED$(manual cluster.md 'fairlead agent')"
+TOKEN=$(on 1 "$(manual cluster/setup.md agent-token)")
+start_node 2 "$FAKED$(manual cluster/setup.md 'fairlead agent')"
 logs 2 'the agent is ready'
 set_clock +400d
 for machine in 1 2; do eventually is_certified_ahead $machine; done

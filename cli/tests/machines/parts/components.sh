@@ -1,4 +1,4 @@
-# docs/components.md: one process for each component, and the messages for flags that are left out.
+# docs/cluster/components.md: one process for each component, and the messages for flags that are left out.
 . "$TESTS/application.sh"
 prepare_machines
 
@@ -16,10 +16,10 @@ rejects 4 'kubectl exec deployment/first -- busybox true' --client-ca-file
 step 'a second run renews the certificates, and keeps edits aside'
 echo --v=2 >>cluster/n4/scheduler/flags
 cp cluster/n4/nodeagent/pki/node.crt old.crt
-on 4 "$(manual components.md 'fairlead components')" >>components.log
+on 4 "$(manual cluster/components.md 'fairlead components')" >>components.log
 grep -qe --v=2 cluster/n4/scheduler/flags.old-1
 ! cmp -s old.crt cluster/n4/nodeagent/pki/node.crt || fail 'a certificate was not renewed'
-rejects 4 "$(manual components.md 'fairlead components' | sed 's/components cluster/components other/')" "another cluster's data"
+rejects 4 "$(manual cluster/components.md 'fairlead components' | sed 's/components cluster/components other/')" "another cluster's data"
 [ ! -e other ]
 stop_component 4 nodeagent
 run_nodeagent 4

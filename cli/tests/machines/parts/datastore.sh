@@ -1,4 +1,4 @@
-# The manual's three members carry servers (docs/external-store.md), and then separate components (docs/components.md).
+# The manual's three members carry servers (docs/cluster/external-store.md), and then separate components (docs/cluster/components.md).
 # The chaos suite judges the members while each cluster works.
 . "$TESTS/application.sh"
 . "$TESTS/chaos.sh"
@@ -23,17 +23,17 @@ judge_at_work() {
 
 step 'two servers and an agent'
 for machine in 4 5; do
-    on $machine "cp ca.crt kubernetes.{crt,key} /etc/fairlead; $(manual external-store.md 'cat >')"
-    profile[machine]=$(manual cluster.md KUBECONFIG= | grep ^export)
+    on $machine "cp ca.crt kubernetes.{crt,key} /etc/fairlead; $(manual cluster/external-store.md 'cat >')"
+    profile[machine]=$(manual cluster/setup.md KUBECONFIG= | grep ^export)
 done
-start_node 4 "$(manual cluster.md 'fairlead server')"
+start_node 4 "$(manual cluster/setup.md 'fairlead server')"
 logs 4 'the server is ready'
-TOKEN=$(on 4 "$(manual cluster.md server-token)")
-start_node 5 "$(manual cluster.md 'fairlead server --server' | sed s/10.0.0.1/10.0.0.4/)"
+TOKEN=$(on 4 "$(manual cluster/setup.md server-token)")
+start_node 5 "$(manual cluster/setup.md 'fairlead server --server' | sed s/10.0.0.1/10.0.0.4/)"
 logs 5 'the server is ready'
 boot 6
-TOKEN=$(on 4 "$(manual cluster.md agent-token)")
-start_node 6 "$(manual cluster.md 'fairlead agent' | sed s/10.0.0.1/10.0.0.4/)"
+TOKEN=$(on 4 "$(manual cluster/setup.md agent-token)")
+start_node 6 "$(manual cluster/setup.md 'fairlead agent' | sed s/10.0.0.1/10.0.0.4/)"
 logs 6 'the agent is ready'
 deploy_application first n5
 deploy_application second n6
@@ -62,7 +62,7 @@ prints 1 'etcdctl get --keys-only /registry/deployments/default/third' /registry
 step 'separate components'
 for machine in 5 6; do power_off $machine; done
 rm -r n4 n5
-on 1 "$(manual external-store.md 'etcdctl del')" >/dev/null
+on 1 "$(manual cluster/external-store.md 'etcdctl del')" >/dev/null
 for machine in 4 5; do boot $machine; done
 KUBECTL=4
 start_control_plane

@@ -1,4 +1,4 @@
-# docs/local-cluster.md: the apiserver of `fairlead dev` reaches a webhook behind a Service, on the second node.
+# docs/cluster/local-cluster.md: the apiserver of `fairlead dev` reaches a webhook behind a Service, on the second node.
 build_image
 boot 1
 profile[1]="export KUBECONFIG=$PWD/dev.kubeconfig"

@@ -1,4 +1,4 @@
-# docs/external-store.md: servers without nodes on etcd with TLS (n1), and `dev` on a Fairlead member (n2).
+# docs/cluster/external-store.md: servers without nodes on etcd with TLS (n1), and `dev` on a Fairlead member (n2).
 for machine in 1 2 3 4; do boot $machine; done
 on 1 'fairlead certs init; fairlead certs member n1 --hosts $IP; fairlead certs client kubernetes
     fairlead certs init --dir other; fairlead certs client kubernetes --dir other' >/dev/null
@@ -6,7 +6,7 @@ start 1 'exec etcd --{listen,advertise}-client-urls=https://$IP:2379 --cert-file
 start 2 'fairlead store --name n2 --{listen,advertise}-client-urls=http://$IP:2379'
 profile[1]='export ETCDCTL_ENDPOINTS=https://$IP:2379 ETCDCTL_CACERT=ca.crt ETCDCTL_CERT=kubernetes.crt ETCDCTL_KEY=kubernetes.key'
 profile[2]='export ETCDCTL_ENDPOINTS=http://$IP:2379'
-for machine in 3 4; do profile[machine]=$(manual cluster.md KUBECONFIG= | grep ^export); done
+for machine in 3 4; do profile[machine]=$(manual cluster/setup.md KUBECONFIG= | grep ^export); done
 for machine in 1 2; do eventually on $machine 'etcdctl put /other/application kept'; done
 readonly ETCD='--datastore-endpoint https://10.0.0.1:2379 --datastore-cafile ca.crt --datastore-certfile kubernetes.crt --datastore-keyfile kubernetes.key'
 readonly OURS='--datastore-endpoint 10.0.0.2:2379' SERVER='fairlead server --disable-agent' DEV='fairlead dev --runtime fake'
@@ -34,7 +34,7 @@ for command in "$SERVER" "$DEV"; do
     rejects 3 "$command $OURS" "holds another cluster's data"
 done
 [ "$(everything)" = "$before" ]
-on 2 "$(manual external-store.md 'etcdctl del')" >/dev/null
+on 2 "$(manual cluster/external-store.md 'etcdctl del')" >/dev/null
 
 step 'two servers start at once with one token'
 echo a-token-that-was-chosen >token
@@ -109,7 +109,7 @@ rejects 2 "$SERVER $ETCD --token-file server-token" 'who may read and write /reg
 on 1 'etcdctl --user root:secret auth disable' >/dev/null
 
 step 'a server exits when its store is emptied'
-on 1 "$(manual external-store.md 'etcdctl del')" >/dev/null
+on 1 "$(manual cluster/external-store.md 'etcdctl del')" >/dev/null
 exits_with 3 1
 logs 3 'no longer holds this cluster'
 for machine in 1 2; do prints $machine 'etcdctl get --print-value-only /other/application' kept; done

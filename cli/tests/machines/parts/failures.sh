@@ -1,7 +1,7 @@
-# docs/cluster.md: wrong settings, crashes, systemd's notification and the renewal of certificates.
+# docs/cluster/setup.md: wrong settings, crashes, systemd's notification and the renewal of certificates.
 first_server
-TOKEN=$(on 1 "$(manual cluster.md agent-token)")
-server_token=$(on 1 "$(manual cluster.md server-token)")
+TOKEN=$(on 1 "$(manual cluster/setup.md agent-token)")
+server_token=$(on 1 "$(manual cluster/setup.md server-token)")
 agent='fairlead agent --server https://10.0.0.1:6443'
 
 step 'wrong settings'

@@ -1,8 +1,8 @@
-# docs/images.md, and ../node/features.sh on our node agent.
+# docs/cluster/images.md, and ../node/features.sh on our node agent.
 . "$TESTS/../node/machines.sh"
-TOKEN=$(on 1 "$(manual cluster.md agent-token)")
+TOKEN=$(on 1 "$(manual cluster/setup.md agent-token)")
 start_agent() {
-    start_node 2 "$(manual cluster.md 'fairlead agent')" --nodeagent-arg=--shutdown-grace-period{=60s,-critical-pods=20s}
+    start_node 2 "$(manual cluster/setup.md 'fairlead agent')" --nodeagent-arg=--shutdown-grace-period{=60s,-critical-pods=20s}
     logs 2 'the agent is ready'
 }
 restart_agent() { stop 2; start_agent; }

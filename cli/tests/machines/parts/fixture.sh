@@ -28,7 +28,7 @@ END
 eventually on 1 'kubectl get secret placed'
 
 served >servers.txt
-on 1 "$(manual cluster.md 'snapshot save')"
+on 1 "$(manual cluster/setup.md 'snapshot save')"
 for machine in 1 2; do stop $machine; done
 # Logs of components and of RocksDB describe the machine.
 grep -LF '"gone"' n1/var/lib/kubelet/retained-logs/streams/*/metadata | xargs -r dirname | xargs -r rm -r

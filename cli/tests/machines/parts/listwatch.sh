@@ -1,4 +1,4 @@
-# docs/chaos-your-cluster.md: `fairlead server` and upstream's control plane pass under faults, and a planted bug fails.
+# docs/chaos/your-cluster.md: `fairlead server` and upstream's control plane pass under faults, and a planted bug fails.
 
 # judge STATUS FLAG...: the run must exit with that status, and one that passes must leave no namespace. It runs on machine 1.
 judge() {
@@ -25,7 +25,7 @@ END
 
 step 'fairlead server, with the rights that the manual lists'
 first_server
-on 1 "$(manual chaos-your-cluster.md 'create clusterrole')" >/dev/null
+on 1 "$(manual chaos/your-cluster.md 'create clusterrole')" >/dev/null
 on 1 'cp $KUBECONFIG tester.kubeconfig; export KUBECONFIG=tester.kubeconfig
     kubectl config set-credentials tester --token="$(kubectl create token chaos)"
     kubectl config set-context tester --user=tester --cluster="$(kubectl config get-clusters | tail -n 1)"' >/dev/null

@@ -1,4 +1,4 @@
-# docs/logs.md: numbered lines reach a search server exactly once, and `fairlead logs` reads deleted pods. n3 runs containerd.
+# docs/cluster/logs.md: numbered lines reach a search server exactly once, and `fairlead logs` reads deleted pods. n3 runs containerd.
 #
 # Each node has a pod that runs to the end and one that crashes once. A run prints a quarter of its lines at each gate.
 readonly RUNS=9 QUARTER=$(((LOG_LINES + 35) / 36))
@@ -22,8 +22,8 @@ step 'three nodes'
 start_search
 first_server "${rotation[@]}"
 export KUBECONFIG=$PWD/n1/var/lib/fairlead/server/admin.kubeconfig
-TOKEN=$(on 1 "$(manual cluster.md agent-token)")
-start_node 2 "$(manual cluster.md 'fairlead agent')" "${rotation[@]}"
+TOKEN=$(on 1 "$(manual cluster/setup.md agent-token)")
+start_node 2 "$(manual cluster/setup.md 'fairlead agent')" "${rotation[@]}"
 mkdir cni gates
 echo '{"cniVersion": "0.4.0", "name": "pods", "plugins": [{"type": "loopback"}]}' >cni/pods.conflist
 cat >containerd.toml <<END
@@ -38,7 +38,7 @@ END
 pack_image image localhost:1/pause:1 '{"Cmd":["/bin/busybox","sleep","9999"]}' pause.tar
 on 3 'containerd --config containerd.toml &>containerd.log &'
 for archive in web.tar pause.tar; do eventually on 3 "ctr --namespace k8s.io image import $archive"; done
-start 3 "$(manual cluster.md 'fairlead agent')" "${rotation[@]}" --disable=network \
+start 3 "$(manual cluster/setup.md 'fairlead agent')" "${rotation[@]}" --disable=network \
     --nodeagent-arg={--runtime=cri,--cgroup-root="/$CGROUP-n3",--eviction-hard='memory.available<1Mi'}
 # n3 has no Service proxy, so the server itself takes the Service's address.
 ip address add 10.43.0.92/32 dev lo
@@ -55,7 +55,7 @@ kubectl create -f - >/dev/null <<END
 {apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, metadata: {name: search, labels: {kubernetes.io/service-name: search}},
   addressType: IPv4, ports: [{name: '', port: 9200}], endpoints: [{addresses: [10.0.0.254]}]}
 END
-on 1 "$(manual logs.md 'kind: LogDestination')" >/dev/null
+on 1 "$(manual cluster/logs.md 'kind: LogDestination')" >/dev/null
 # The real server has no security plugin.
 [ -n "$OPENSEARCH" ] || eventually status_has '{.status.conditions[0].message}' '401 Unauthorized'
 kubectl -n fairlead-logs patch secret search -p '{"stringData": {"password": "right"}}' >/dev/null
@@ -185,13 +185,13 @@ kubectl --kubeconfig reader config set-context --current --user reader >/dev/nul
 readonly last_line='fairlead logs --kubeconfig reader job/backup --since 1d --tail 1 -o raw'
 eventually prints 1 "$last_line" 'the end'
 rejects 1 "$last_line -n kube-system" forbidden
-on 1 "$(manual logs.md 'fairlead logs job' | grep -v -- --follow)" &>/dev/null
+on 1 "$(manual cluster/logs.md 'fairlead logs job' | grep -v -- --follow)" &>/dev/null
 
 step 'a node restarts'
 power_off 2
 boot 2
 rejects 1 "$last_line" 'warning: node n2'
-start_node 2 "$(manual cluster.md 'fairlead agent')"
+start_node 2 "$(manual cluster/setup.md 'fairlead agent')"
 eventually prints 1 "$last_line" 'the end'
 
 step "a deleted namespace's logs can be read until its name is used again"

@@ -1,4 +1,4 @@
-# docs/provisioning.md and docs/secrets-and-keys.md: five machines start at once from their files, and rotate their keys under load.
+# docs/cluster/provisioning.md and docs/cluster/secrets-and-keys.md: five machines start at once from their files, and rotate their keys under load.
 readonly DATA=/var/lib/fairlead/server
 export SERVER_TOKEN=token-of-the-servers AGENT_TOKEN=token-of-the-agents
 build_image
@@ -11,7 +11,7 @@ python3 "$TESTS/outside.py" &>outside.out &
 step 'one file for each machine'
 for machine in 1 2 3 4 5; do
     boot $machine
-    if ((machine <= 3)); then on $machine "$(manual provisioning.md agent-token:)"; else on $machine "$(manual provisioning.md node-label:)"; fi
+    if ((machine <= 3)); then on $machine "$(manual cluster/provisioning.md agent-token:)"; else on $machine "$(manual cluster/provisioning.md node-label:)"; fi
     echo "kubelet-arg: [cgroup-root=/$CGROUP-n$machine, eviction-hard=memory.available<1Mi]" >>n$machine/etc/fairlead/config.yaml
     # The first mirror is down.
     cat >n$machine/etc/fairlead/registries.yaml <<END
@@ -19,7 +19,7 @@ mirrors: {registry.test: {endpoint: ["https://10.0.0.254:5001", "https://10.0.0.
 configs: {"10.0.0.254:5000": {tls: {ca_file: $PWD/outside/ca.crt}}}
 END
 done
-for machine in 2 3; do on $machine "$(manual provisioning.md "echo 'server:")"; done
+for machine in 2 3; do on $machine "$(manual cluster/provisioning.md "echo 'server:")"; done
 printf 'node-taint: [dedicated=store:NoSchedule]\netcd-expose-metrics: true\n' >>n3/etc/fairlead/config.yaml
 echo 'secret-encryption: true' >misspelt.yaml
 rejects 1 'fairlead server --config misspelt.yaml' 'misspelt.yaml: unknown key "secret-encryption"'
@@ -62,16 +62,16 @@ on 1 'kubectl create secret generic precious --from-literal=value=only-in-a-secr
 cp -r n1$DATA/{admin.kubeconfig,cluster.json,pki} outside
 python3 "$TESTS/load.py" outside/pki/ca.crt "$(on 1 'kubectl create token default')" "/api/v1/namespaces/default/pods/$pod/log" &>load.log &
 load=$!
-on 2 "$(manual secrets-and-keys.md rotate-ca)" &>>commands.log
+on 2 "$(manual cluster/secrets-and-keys.md rotate-ca)" &>>commands.log
 on 1 'kubectl --kubeconfig outside/admin.kubeconfig get nodes' >/dev/null
 step 'the new CAs sign'
-on 3 "$(manual secrets-and-keys.md --finish)" &>>commands.log
+on 3 "$(manual cluster/secrets-and-keys.md --finish)" &>>commands.log
 step 'the old CAs are retired'
-on 1 "$(manual secrets-and-keys.md rotate-keys)" &>>commands.log
+on 1 "$(manual cluster/secrets-and-keys.md rotate-keys)" &>>commands.log
 touch stop-load
 wait $load
 step "$(cat load.log)"
-prints 2 "$(manual secrets-and-keys.md status)" 'Encryption: enabled Active key: key-2 Secrets not under it: 0 Rotation: none'
+prints 2 "$(manual cluster/secrets-and-keys.md status)" 'Encryption: enabled Active key: key-2 Secrets not under it: 0 Rotation: none'
 prints 1 "$READY_NODES" 'n1 n2 n3 n4 n5'
 rejects 1 'kubectl get configmap repaired' NotFound
 for machine in 1 2 3 4 5; do
@@ -86,7 +86,7 @@ for ca in ca front-proxy-ca; do
 done
 
 step 'a backup holds no Secret in clear, and restores with the cluster.json from before the rotations'
-on 1 "$(manual cluster.md 'snapshot save')" &>>commands.log
+on 1 "$(manual cluster/setup.md 'snapshot save')" &>>commands.log
 encoded=$(printf only-in-a-secret | base64)
 grep -qa only-in-a-configmap backup.db
 ! grep -qaE "only-in-a-secret|$encoded|PRIVATE KEY|secretbox:v1:key-1" backup.db || fail 'the backup reveals a secret'
@@ -95,7 +95,7 @@ rm -r n1/var/lib/*
 cp outside/cluster.json .
 profile[1]="export KUBECONFIG=$DATA/admin.kubeconfig"
 boot 1
-on 1 "$(manual cluster.md --restore)" &>>commands.log
+on 1 "$(manual cluster/setup.md --restore)" &>>commands.log
 start 1 'fairlead server'
 logs 1 'the server is ready'
 prints 1 'kubectl get secret precious -o jsonpath={.data.value}' "$encoded"

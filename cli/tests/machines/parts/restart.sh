@@ -1,11 +1,11 @@
 # docs/upgrading.md: a rolling restart of three servers fails no request, and makes no informer list again.
 first_server
-profile[1]+=$'\n'$(manual cluster.md store.env | head -n 1)
-TOKEN=$(on 1 "$(manual cluster.md server-token)")
-for machine in 2 3; do start_node $machine "$(manual cluster.md 'fairlead server --server')"; done
+profile[1]+=$'\n'$(manual cluster/setup.md store.env | head -n 1)
+TOKEN=$(on 1 "$(manual cluster/setup.md server-token)")
+for machine in 2 3; do start_node $machine "$(manual cluster/setup.md 'fairlead server --server')"; done
 for machine in 2 3; do logs $machine 'the server is ready'; profile[machine]=${profile[1]}; done
 boot 4
-start_node 4 "fairlead agent --server https://10.0.0.1:6443 --token $(on 1 "$(manual cluster.md agent-token)")"
+start_node 4 "fairlead agent --server https://10.0.0.1:6443 --token $(on 1 "$(manual cluster/setup.md agent-token)")"
 logs 4 'the agent is ready'
 
 on 1 'kubectl create -f -' >/dev/null <<'END'

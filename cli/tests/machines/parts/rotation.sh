@@ -1,11 +1,11 @@
-# docs/secrets-and-keys.md: encryption for an existing cluster; rotations while machines are away; removing a server; an older backup.
+# docs/cluster/secrets-and-keys.md: encryption for an existing cluster; rotations while machines are away; removing a server; an older backup.
 readonly DATA=/var/lib/fairlead/server STATUS='fairlead secrets-encrypt status' JOIN='fairlead server --server'
 encoded=$(printf only-in-a-secret | base64)
 has_secret() { prints 1 "kubectl -s https://10.0.0.$1:6443 get secret precious -o jsonpath={.data.value}" "$encoded"; }
 first_server
-profile[1]+=$'\n'$(manual cluster.md store.env | head -n 1)
+profile[1]+=$'\n'$(manual cluster/setup.md store.env | head -n 1)
 TOKEN=$(cat n1$DATA/server-token)
-for machine in 2 3; do start_node $machine "$(manual cluster.md "$JOIN")" --secrets-encryption; done
+for machine in 2 3; do start_node $machine "$(manual cluster/setup.md "$JOIN")" --secrets-encryption; done
 boot 4
 cp n1$DATA/{agent-token,cluster.json} .
 start_node 4 'fairlead agent --server https://10.0.0.1:6443 --token-file agent-token'
@@ -34,8 +34,8 @@ eventually on 1 "$STATUS | grep 'waiting for the servers n3 '"
 has_secret 2
 power_off 2
 for machine in 2 3; do boot $machine; done
-start_node 2 "$(manual cluster.md "$JOIN")"
-start_node 3 "$(manual cluster.md "$JOIN")" --disable=servicelb
+start_node 2 "$(manual cluster/setup.md "$JOIN")"
+start_node 3 "$(manual cluster/setup.md "$JOIN")" --disable=servicelb
 for machine in 2 3; do logs $machine 'the server is ready'; done
 on 1 'fairlead certificate rotate-ca' &>>commands.log
 rejects 1 'fairlead certificate rotate-ca --finish' 'the nodes n4 are not ready'
@@ -45,8 +45,8 @@ step 'new tokens, a server that returns without its key for them, and an agent t
 cp n1$DATA/server-token former-token
 stop 3
 rm n3$DATA/pki/handover.key
-rejects 2 "$(manual secrets-and-keys.md 'token rotate') --timeout 5s" 'the rotation goes on'
-start_node 3 "$(manual cluster.md "$JOIN")" --disable=servicelb
+rejects 2 "$(manual cluster/secrets-and-keys.md 'token rotate') --timeout 5s" 'the rotation goes on'
+start_node 3 "$(manual cluster/setup.md "$JOIN")" --disable=servicelb
 logs 3 'the server is ready'
 eventually prints 2 "$STATUS" "$ENCRYPTED"
 boot 4
@@ -60,7 +60,7 @@ step 'a server is removed, uninstalled, and joins with the new token'
 rejects 1 'fairlead remove-server n1' 'is this server'
 rejects 1 'fairlead remove-server n4' 'there is no server'
 rejects 3 'fairlead uninstall --yes' 'stop it first'
-on 1 "$(manual cluster.md remove-server)" &>>commands.log
+on 1 "$(manual cluster/setup.md remove-server)" &>>commands.log
 exits_with 3 1
 grep -q 'Only n3 had the setting disable-servicelb=true' commands.log
 prints 1 'kubectl get configmap -n kube-system fairlead-settings -o jsonpath={.data}' '{service-cidr:10.43.0.0/16}'
@@ -82,7 +82,7 @@ rejects 1 'fairlead server --data-dir stale --restore backup.db --restore-keys c
 
 step 'the newest one restores a backup from before the encryption and the rotations'
 on 1 'fairlead server --restore plain.db' &>>commands.log
-start_node 1 "$(manual cluster.md "$JOIN")"
+start_node 1 "$(manual cluster/setup.md "$JOIN")"
 logs 1 'the server is ready'
 eventually prints 1 "$STATUS" "$ENCRYPTED"
 has_secret 1

@@ -1,5 +1,5 @@
-# docs/cluster-archive.md, with SeaweedFS: a namespace is deleted, all servers' disks are lost, and the cluster returns to the second before.
-readonly PAGE=cluster-archive.md DATA=/var/lib/fairlead/server ARCHIVE=s3://backups/prod JOIN='fairlead server --server'
+# docs/cluster/archive.md, with SeaweedFS: a namespace is deleted, all servers' disks are lost, and the cluster returns to the second before.
+readonly PAGE=cluster/archive.md DATA=/var/lib/fairlead/server ARCHIVE=s3://backups/prod JOIN='fairlead server --server'
 export S3_ENDPOINT=http://10.0.0.254:18760 AWS_EC2_METADATA_DISABLED=true MOMENT=''
 # Not exported, so that a process has them only from the configuration file.
 readonly ID=id-of-the-key SECRET=secret-of-the-key
@@ -13,7 +13,7 @@ operator() { on 4 "$CLIENT; $1"; }
 configure() { on "$1" "$KEY; $(manual $PAGE etcd-s3:)"$'\n''echo "etcd-s3-insecure: true" >/etc/fairlead/config.yaml'; }
 join_servers() {
     TOKEN=$(cat server-token)
-    for machine in 2 3; do start_node $machine "$(manual cluster.md "$JOIN")"; done
+    for machine in 2 3; do start_node $machine "$(manual cluster/setup.md "$JOIN")"; done
     for machine in 2 3; do logs $machine 'the server is ready'; done
     eventually prints 4 "$READY_NODES" 'n1 n2 n3 n4'
 }

@@ -1,34 +1,34 @@
-# docs/cluster.md: three servers and an agent; an interrupted join, a lost server, its replacement, a repair and a restore.
+# docs/cluster/setup.md: three servers and an agent; an interrupted join, a lost server, its replacement, a repair and a restore.
 readonly MEMBERS='etcdctl member list | cut -d, -f3,6 | sort' JOIN='fairlead server --server'
 first_server
-profile[1]+=$'\n'$(manual cluster.md store.env | head -n 1)
-TOKEN=$(on 1 "$(manual cluster.md server-token)")
+profile[1]+=$'\n'$(manual cluster/setup.md store.env | head -n 1)
+TOKEN=$(on 1 "$(manual cluster/setup.md server-token)")
 
 step 'a join that is interrupted after the learner was added, and one that waits for it'
 # The flag keeps the store from starting, so the join cannot finish before the signal. The server may give up first.
-start_node 2 "$(manual cluster.md "$JOIN")" --store-arg=--listen-peer-urls=https://10.0.0.99:2380
+start_node 2 "$(manual cluster/setup.md "$JOIN")" --store-arg=--listen-peer-urls=https://10.0.0.99:2380
 logs 2 'started a component'
 signal KILL 2 || true
 eventually test -s n2.status
-start_node 3 "$(manual cluster.md "$JOIN")"
+start_node 3 "$(manual cluster/setup.md "$JOIN")"
 logs 3 'is still joining'
 start_node 2 'fairlead server'
 for machine in 2 3; do logs $machine 'the server is ready'; profile[machine]=${profile[1]}; done
-on 1 "$(manual cluster.md store.env)" >/dev/null
+on 1 "$(manual cluster/setup.md store.env)" >/dev/null
 eventually prints 1 "$MEMBERS" 'n1, false n2, false n3, false'
 deploy
 
 step 'n2 gets another address'
 stop 2
 set_address 2 10.0.0.12
-start_node 2 "NEW_IP=10.0.0.12"$'\n'"$(manual cluster.md 'server --node-ip')"
-eventually on 1 "NEW_IP=10.0.0.12; $(manual cluster.md 'member update')"
+start_node 2 "NEW_IP=10.0.0.12"$'\n'"$(manual cluster/setup.md 'server --node-ip')"
+eventually on 1 "NEW_IP=10.0.0.12; $(manual cluster/setup.md 'member update')"
 logs 2 'the server is ready'
 eventually pods_are_reached
 
 step 'an agent that joins through n3'
 boot 4
-start_node 4 "fairlead agent --server https://10.0.0.3:6443 --token $(on 3 "$(manual cluster.md agent-token)")"
+start_node 4 "fairlead agent --server https://10.0.0.3:6443 --token $(on 3 "$(manual cluster/setup.md agent-token)")"
 logs 4 'the agent is ready'
 eventually prints 1 "$READY_NODES" 'n1 n2 n3 n4'
 runs_on_agent() {
@@ -45,9 +45,9 @@ step 'its replacement'
 rm -r n3/var/lib/*
 profile[3]=''
 boot 3
-rejects 3 "$(manual cluster.md "$JOIN") --node-name other" 'the store already has a member "n3"'
-on 1 "$(manual cluster.md 'member replace')" &>replace.log
-start_node 3 "$(manual cluster.md "$JOIN")"
+rejects 3 "$(manual cluster/setup.md "$JOIN") --node-name other" 'the store already has a member "n3"'
+on 1 "$(manual cluster/setup.md 'member replace')" &>replace.log
+start_node 3 "$(manual cluster/setup.md "$JOIN")"
 logs 3 'the server is ready'
 eventually prints 1 "$MEMBERS" 'n1, false n2, false n3, false'
 on 1 'kubectl scale deployment web --replicas=5' >/dev/null
@@ -67,14 +67,14 @@ eventually prints 1 "$MEMBERS" 'n1, false n2, false n3, false'
 on 1 'ls /var/lib/fairlead/server/backups | grep -v rev1.db' >/dev/null
 
 step 'a backup, and its restore on an empty machine'
-on 1 "kubectl create configmap saved; $(manual cluster.md 'snapshot save'); kubectl create configmap later" &>backup.log
+on 1 "kubectl create configmap saved; $(manual cluster/setup.md 'snapshot save'); kubectl create configmap later" &>backup.log
 for machine in 1 2 3; do power_off $machine; done
 rm -r n[123]/var/lib/*
 profile_of_server=${profile[1]}
 profile=()
 boot 1
 restore_began=$(date +%s)
-on 1 "$(manual cluster.md --restore)" &>>backup.log
+on 1 "$(manual cluster/setup.md --restore)" &>>backup.log
 start_node 1 'fairlead server'
 logs 1 'the server is ready'
 profile[1]=$profile_of_server
@@ -87,7 +87,7 @@ step 'a server that joins again, and is then removed'
 on 1 'kubectl delete node n2' >/dev/null
 boot 2
 # With two members, the quorum needs this server's store, although its scheduler cannot start.
-start_node 2 "$(manual cluster.md "$JOIN")" --scheduler-arg=--kubeconfig=/absent
+start_node 2 "$(manual cluster/setup.md "$JOIN")" --scheduler-arg=--kubeconfig=/absent
 logs 2 'the server is ready'
 logs 2 '"pause":"3.2s"'
 eventually on 1 'etcdctl member remove $(etcdctl member list | grep n2 | cut -d, -f1)'

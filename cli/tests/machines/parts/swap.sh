@@ -1,4 +1,4 @@
-# docs/components.md: upstream's programs take the place of ours, one after the other.
+# docs/cluster/components.md: upstream's programs take the place of ours, one after the other.
 . "$TESTS/application.sh"
 prepare_machines
 start_control_plane

@@ -1,4 +1,4 @@
-# docs/cluster.md and networking.md: pods on both nodes, connected by the kernel's IPIP.
+# docs/cluster/setup.md and networking.md: pods on both nodes, connected by the kernel's IPIP.
 cluster
 step 'IPIP, node ports, logs and metrics'
 [[ $(field pods '{..nodeName}' | xargs -n1 | sort -u | xargs) == 'n1 n2' ]]

@@ -1,4 +1,4 @@
-# docs/volumes.md: pods on n1 use an export of n2. One stays, so that later parts restart n1 with NFS mounted.
+# docs/cluster/volumes.md: pods on n1 use an export of n2. One stays, so that later parts restart n1 with NFS mounted.
 cluster
 step 'NFS'
 on 2 'mkdir -p /srv/share/part

@@ -1,4 +1,4 @@
-# docs/networking.md: after a change to WireGuard, pods reach each other, and what they send is not readable between the machines.
+# docs/cluster/networking.md: after a change to WireGuard, pods reach each other, and what they send is not readable between the machines.
 cluster
 step 'WireGuard'
 set_backend() {

@@ -76,7 +76,7 @@ fn text_from_the_history_stays_text() {
 
 #[test]
 fn manual_lists_every_guarantee() {
-    let manual = include_str!("../../../../../docs/chaos-guarantees.md");
+    let manual = include_str!("../../../../../docs/chaos/control-plane-guarantees.md");
     let rows: Vec<_> =
         guarantees().iter().map(|it| format!("| {} | `{}` | {} |", it.id, it.name, it.statement)).collect();
     assert_eq!(manual.lines().filter(|line| line.contains(" | `")).collect::<Vec<_>>(), rows);

@@ -1,5 +1,5 @@
 // An example operator on controller-runtime, with the layout and the flags of a kubebuilder project. It is correct unless
-// --mistake is set. See docs/testing-an-operator.md.
+// --mistake is set. See docs/chaos/testing-an-operator.md.
 package main
 
 import (

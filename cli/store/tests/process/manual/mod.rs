@@ -46,12 +46,12 @@ fn the_gateway_and_auth_examples_work() {
     let member = machines.start(1, "fairlead store --config-file /etc/etcd/etcd.yml");
     member.wait_for_log(READY);
 
-    let mut gateway = Page::open("gateway.md");
+    let mut gateway = Page::open("store/gateway.md");
     assert!(machines.run(1, &gateway.next("/v3/kv/range")).contains(r#""value":"YmFy""#));
     let watch = machines.start(1, &gateway.next("/v3/watch"));
     assert!(eventually(|| watch.stdout().contains(r#""created":true"#)), "{}", watch.stderr());
 
-    machines.run(1, &Page::open("auth.md").next("auth enable"));
+    machines.run(1, &Page::open("store/auth.md").next("auth enable"));
     let mut denied = machines.start(1, "etcdctl --user alice:wonder get foo");
     assert!(!denied.succeeds() && denied.stderr().contains("etcdserver: permission denied"), "{}", denied.stderr());
 }

@@ -1,7 +1,7 @@
 //! Sends the same requests to the proxy and to nginx, for random sets of Ingresses. `make ingress` runs 500 seeds.
 //!
 //! The status, the backend and the path that it gets must be equal. The proxy may be stricter in the two ways that
-//! `docs/ingress-nginx.md` lists, and those requests are counted.
+//! `docs/cluster/ingress-nginx.md` lists, and those requests are counted.
 
 mod generate;
 mod render;
