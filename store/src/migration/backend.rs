@@ -3,15 +3,22 @@
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use fairlead_etcdfile::bolt::{self, Bucket, Database};
+use fairlead_etcdfile::bolt::{self, Bucket, Database, Records};
 
 use super::progress::Meter;
 use super::{Error, buckets};
 
 /// The newest storage version, as (major, minor), whose buckets are known.
 const STORAGE_VERSION_MAX: (u32, u32) = (3, 8);
+
+/// Bytes that a scan reads between two calls of its [`Check`].
+const CHECK_BYTES: u64 = 1 << 20;
+
+/// Ends a long step by returning an error.
+pub(super) type Check = Arc<dyn Fn() -> Result<(), Error> + Send + Sync>;
 
 pub(super) struct Backend {
     database: Database<File>,
@@ -22,6 +29,9 @@ pub(super) struct Backend {
     pub(super) term: u64,
     /// The newest compaction, finished or not; -1 if there was none.
     pub(super) compact_revision: i64,
+    /// Whether that compaction has yet to remove rows.
+    pub(super) is_compacting: bool,
+    pub(super) check: Option<Check>,
     /// If set, a load leaves out the versions after this revision.
     pub(super) until: Option<i64>,
     /// From etcd 3.6 on, and in our snapshots.
@@ -45,7 +55,11 @@ impl Backend {
     }
 
     pub(super) fn open(path: &Path) -> Result<Backend, Error> {
-        let mut database = Database::open(File::open(path)?)?;
+        Backend::of_file(File::open(path)?)
+    }
+
+    pub(super) fn of_file(file: File) -> Result<Backend, Error> {
+        let mut database = Database::open(file)?;
         let buckets = database.buckets()?;
         let mut backend = Backend {
             database,
@@ -53,6 +67,8 @@ impl Backend {
             consistent_index: 0,
             term: 0,
             compact_revision: -1,
+            is_compacting: false,
+            check: None,
             until: None,
             storage_version: None,
         };
@@ -84,6 +100,12 @@ impl Backend {
         self.buckets.iter().find(|bucket| bucket.name == name).cloned()
     }
 
+    /// The records of the bucket `key` from `row` on, and some before it. Those of a `row` after the last include the last.
+    pub(super) fn versions_from(&mut self, row: &[u8]) -> Result<Records<'_, File>, Error> {
+        let bucket = self.bucket(buckets::KEY).ok_or_else(|| Error::malformed(buckets::KEY, row))?;
+        Ok(self.database.records_from(&bucket, row))
+    }
+
     /// Visits the records of the bucket `name`. A bucket that does not exist is empty.
     pub(super) fn scan(
         &mut self,
@@ -109,25 +131,29 @@ impl Backend {
         visit: &mut dyn FnMut(Bytes, Bytes) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let mut records = self.database.records(bucket);
-        let before = records.bytes_read();
+        let (before, mut checked) = (records.bytes_read(), records.bytes_read());
         while let Some((key, value)) = records.next().transpose()? {
             visit(key, value)?;
             meter.update(records.bytes_read() - before);
+            if let Some(check) = self.check.as_ref().filter(|_| records.bytes_read() - checked >= CHECK_BYTES) {
+                check()?;
+                checked = records.bytes_read();
+            }
         }
         Ok(())
     }
 
     fn read_meta(&mut self) -> Result<(), Error> {
-        let (mut index, mut term, mut compacted, mut version) = (0, 0, -1, None);
+        let (mut index, mut term, mut finished, mut scheduled, mut version) = (0, 0, -1, -1, None);
         self.scan(buckets::META, |key, value| {
             let malformed = || Error::malformed(buckets::META, &key);
             let number = || value[..].try_into().map(u64::from_be_bytes).map_err(|_| malformed());
+            let revision = || buckets::parse_revision_key(&value).map(|(at, _)| at.main).ok_or_else(malformed);
             match &key[..] {
                 buckets::CONSISTENT_INDEX => index = number()?,
                 buckets::TERM => term = number()?,
-                buckets::FINISHED_COMPACTION | buckets::SCHEDULED_COMPACTION => {
-                    compacted = compacted.max(buckets::parse_revision_key(&value).ok_or_else(malformed)?.0.main);
-                }
+                buckets::FINISHED_COMPACTION => finished = revision()?,
+                buckets::SCHEDULED_COMPACTION => scheduled = revision()?,
                 buckets::STORAGE_VERSION if !value.is_empty() => version = Some(known_version(&value)?),
                 _ => {}
             }
@@ -136,8 +162,8 @@ impl Backend {
         if index > u64::MAX / 2 {
             return Err(Error::malformed(buckets::META, buckets::CONSISTENT_INDEX));
         }
-        (self.consistent_index, self.term, self.compact_revision) = (index, term, compacted);
-        self.storage_version = version;
+        (self.consistent_index, self.term, self.compact_revision) = (index, term, finished.max(scheduled));
+        (self.is_compacting, self.storage_version) = (scheduled > finished, version);
         Ok(())
     }
 }

@@ -3,7 +3,7 @@
 //! The database becomes our state. Every entry of the WAL after it, committed or not, becomes an entry of our log with the same
 //! term and position, and the term and vote carry over. So the member is the same Raft node as before, and the next election
 //! settles the tail, however the members' databases and commit indexes differ. Our indexes count from 0 where etcd's count
-//! from 1, and clients are shown one more.
+//! from 1, and clients are shown one more. A state that was converted `ahead` takes the place of the database.
 
 use std::fs::File;
 use std::mem;
@@ -15,10 +15,12 @@ use fairlead_etcdfile::wal;
 use rustix::fs::{FlockOperation, fcntl_lock};
 use tokio::sync::oneshot;
 
+use super::ahead::{Ahead, adopt};
 use super::buckets::ours;
 use super::entries::Converter;
+use super::history::{self, History};
 use super::layout::{Layout, Pending};
-use super::load::{Checkpoints, load};
+use super::load::{Checkpoints, add_alarms, load};
 use super::offline::lock;
 use super::roster::Roster;
 use super::source::{Source, about};
@@ -29,7 +31,7 @@ use crate::data_dir::{Identity, identity, is_present};
 use crate::engine::{Batch, Engine, Family};
 use crate::log::{self, Log, LogId, RealDisk};
 use crate::raft::{self, OpenEngine, seed};
-use crate::{auth, lease, member, simulated};
+use crate::{auth, member, simulated};
 
 /// Bytes of entries that are appended to the log at once.
 const APPEND_BYTES_MAX: usize = 4 << 20;
@@ -50,37 +52,52 @@ pub(crate) async fn import_data_dir(config: &Config, engine: &OpenEngine) -> Res
 
 fn import(layout: &Layout, config: &Config, engine: OpenEngine) -> Result<(), Error> {
     let _against_other_imports = lock(&layout.root)?;
-    match layout.pending() {
+    let ahead = match layout.pending() {
         None => return Ok(()),
-        Some(Pending::Renames) => tracing::info!(target: "migration", "finishing an interrupted import"),
+        Some(Pending::Renames) => {
+            tracing::info!(target: "migration", "finishing an interrupted import");
+            Ahead::take(&layout.root).ok().flatten()
+        }
         Some(Pending::Import) => {
             let _against_etcd = lock(&layout.member.join("snap/db"))?;
-            let wal_dir = find_wal(layout)?;
+            let (wal_dir, newest) = find_wal(layout)?;
+            check_unlocked(&newest)?;
             layout.prepare()?;
             tracing::info!(target: "migration", data_dir = %layout.root.display(), "importing etcd's data directory");
-            if let Err(error) = stage(layout, &wal_dir, config, engine).and_then(|()| layout.commit()) {
+            let committed = stage(layout, &wal_dir, config, engine).and_then(|ahead| {
+                fail::fail_point!("import::staged");
+                layout.commit().map(|()| ahead)
+            });
+            committed.map_err(|error| {
                 // The next attempt removes what is left.
                 layout.discard().ok();
-                return Err(Error::Invalid(format!("{error}; etcd's files are unchanged")));
-            }
+                Error::Invalid(format!("{error}; etcd's files are unchanged"))
+            })?
         }
-    }
+    };
+    fail::fail_point!("import::committed");
+    ahead.into_iter().for_each(Ahead::remove);
+    fail::fail_point!("import::cleaned");
     layout.finish()?;
     tracing::info!(target: "migration", original = %layout.original.display(), "imported etcd's data directory");
     Ok(())
 }
 
-/// The directory with etcd's WAL. etcd holds a lock on the newest file while it runs.
-fn find_wal(layout: &Layout) -> Result<PathBuf, Error> {
+/// etcd holds a lock on its newest WAL file while it runs.
+fn check_unlocked(newest: &Path) -> Result<(), Error> {
+    let opened = File::open(newest).map_err(|error| about(newest)(error.into()))?;
+    fcntl_lock(&opened, FlockOperation::NonBlockingLockShared)
+        .map_err(|error| Error::Invalid(format!("cannot lock {}: {error}; stop etcd first", newest.display())))
+}
+
+/// The directory with etcd's WAL, and its newest file.
+pub(super) fn find_wal(layout: &Layout) -> Result<(PathBuf, PathBuf), Error> {
     let default = layout.member.join("wal");
     for directory in layout.wal_dir.iter().chain([&default]).filter(|directory| is_present(directory)) {
         let files = wal::files(directory).map_err(|error| about(directory)(error.into()))?;
-        let Some((_, newest)) = files.last() else { continue };
-        let opened = File::open(newest).map_err(|error| about(newest)(error.into()))?;
-        if let Err(error) = fcntl_lock(&opened, FlockOperation::NonBlockingLockShared) {
-            return Err(Error::Invalid(format!("cannot lock {}: {error}; stop etcd first", newest.display())));
+        if let Some((_, newest)) = files.last() {
+            return Ok((directory.clone(), newest.clone()));
         }
-        return Ok(directory.clone());
     }
     let searched = layout.wal_dir.as_ref().unwrap_or(&default).display();
     let remedy =
@@ -92,29 +109,63 @@ fn report(step: &str, percent: u64) {
     tracing::info!(target: "migration", step, percent, "the import is in progress");
 }
 
-fn failed(error: impl std::error::Error) -> Error {
+pub(super) fn failed(error: impl std::error::Error) -> Error {
     Error::Invalid(with_causes(&error))
 }
 
-/// Builds a complete member directory beside etcd's.
-fn stage(layout: &Layout, wal_dir: &Path, config: &Config, engine: OpenEngine) -> Result<(), Error> {
+/// A state without its members, and the log that goes on from it.
+pub(super) struct Converted {
+    pub(super) source: Source,
+    /// As of the state.
+    pub(super) converter: Converter,
+    pub(super) engine: Arc<dyn Engine>,
+}
+
+/// Builds a complete member directory beside etcd's. Returns the state that was converted ahead, if it was used.
+fn stage(layout: &Layout, wal_dir: &Path, config: &Config, engine: OpenEngine) -> Result<Option<Ahead>, Error> {
+    let unused = |reason: Error| {
+        tracing::warn!(target: "migration", %reason, "cannot use the state that was converted ahead; importing in full");
+    };
+    if let Some(ahead) = Ahead::take(&layout.root).map_err(unused).ok().flatten() {
+        let adopted = adopt(&ahead, layout, wal_dir, config, Arc::clone(&engine));
+        if adopted.and_then(|converted| complete(converted, layout, config)).map_err(unused).is_ok() {
+            return Ok(Some(ahead));
+        }
+        ahead.remove();
+        layout.prepare()?;
+    }
+    complete(convert(layout, wal_dir, config, engine)?, layout, config).map(|()| None)
+}
+
+fn convert(layout: &Layout, wal_dir: &Path, config: &Config, engine: OpenEngine) -> Result<Converted, Error> {
     let snap_dir = layout.member.join("snap");
     let mut source = Source::open(&snap_dir, wal_dir, Some(report))?;
-    // From 3.6 on the limit is a flag, and the members come from the database.
-    let learners_max = if source.backend.is_from_3_6_on() { usize::MAX } else { 1 };
-    let ttl_min = lease::ttl_min(config.election_timeout);
-    let (cluster_version, is_from_3_5_on) = (source.backend.cluster_version()?, source.backend.term > 0);
-    let mut converter = Converter { learners_max, ttl_min, cluster_version, is_from_3_5_on, ..Converter::default() };
+    let mut converter = Converter::for_database(&mut source.backend, config.election_timeout)?;
     source.find_members(&snap_dir, &mut converter)?;
-    let (mut roster, owner) = (converter.roster.clone(), source.wal.owner);
-    if roster.removed.contains(&owner.member) {
-        return Err(Error::Invalid(format!("member {:x} has been removed from its cluster", owner.member)));
-    }
+    check_not_removed(&source, &converter)?;
     let engine = raft::open_state(&layout.staged.join("state"), engine).map_err(failed)?;
     // Most versions of etcd do not save checkpoints, so the members would disagree about them.
     load(&mut source.backend, &*engine, Checkpoints::Dropped, Some(report))?;
+    let mut alarms = Batch::default();
+    add_alarms(&mut source.backend, &mut alarms)?;
+    engine.write(alarms)?;
     converter.auth = auth::EtcdLog::load(&*engine.snapshot()).map_err(Error::Invalid)?;
+    Ok(Converted { source, converter, engine })
+}
 
+fn check_not_removed(source: &Source, converter: &Converter) -> Result<(), Error> {
+    let member = source.wal.owner.member;
+    if converter.roster.removed.contains(&member) {
+        return Err(Error::Invalid(format!("member {member:x} has been removed from its cluster")));
+    }
+    Ok(())
+}
+
+/// Adds the log, the members and the identity.
+fn complete(converted: Converted, layout: &Layout, config: &Config) -> Result<(), Error> {
+    let Converted { source, mut converter, engine } = converted;
+    check_not_removed(&source, &converter)?;
+    let (mut roster, owner) = (converter.roster.clone(), source.wal.owner);
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     let last_index = runtime.block_on(write_log(&source, &mut converter, &layout.staged_log(), config))?;
     // A publication has no entry of ours, so it takes effect now. Every member publishes again at its start.
@@ -123,7 +174,7 @@ fn stage(layout: &Layout, wal_dir: &Path, config: &Config, engine: OpenEngine) -
         tracing::warn!(target: "migration", "etcd has keys of the v2 API; they are not imported");
     }
 
-    write_cluster(&mut source, roster, &*engine)?;
+    write_cluster(&source, roster, &*engine)?;
     engine.flush()?;
 
     let (name, token) = (config.name.clone(), config.initial_cluster_token.clone());
@@ -143,15 +194,10 @@ fn stage(layout: &Layout, wal_dir: &Path, config: &Config, engine: OpenEngine) -
     Ok(())
 }
 
-/// Our id of the last entry in the database.
-fn applied_id(source: &Source) -> Option<LogId> {
-    source.applied.index.checked_sub(1).map(|index| LogId { term: source.applied.term, index })
-}
-
-/// Writes the members, the alarms and the position in the log.
-fn write_cluster(source: &mut Source, roster: Roster, engine: &dyn Engine) -> Result<(), Error> {
+/// Writes the members and the position in the log.
+fn write_cluster(source: &Source, roster: Roster, engine: &dyn Engine) -> Result<(), Error> {
     let mut batch = Batch::default();
-    if let Some(applied) = applied_id(source) {
+    if let Some(applied) = source.applied_id() {
         batch.put(Family::Meta, meta::APPLIED, meta::encode_applied(applied.term, applied.index));
         batch.put(Family::Meta, meta::MEMBERSHIP, seed::membership_record(applied, roster.nodes()).map_err(failed)?);
     }
@@ -161,7 +207,6 @@ fn write_cluster(source: &mut Source, roster: Roster, engine: &dyn Engine) -> Re
     for (id, found) in roster.members {
         batch.put(Family::Members, member::key(id), member::record(&found.into()));
     }
-    super::load::add_alarms(&mut source.backend, &mut batch)?;
     Ok(engine.write(batch)?)
 }
 
@@ -170,18 +215,23 @@ async fn write_log(source: &Source, converter: &mut Converter, path: &Path, conf
     let settings = log::Config { segment_bytes: config.log_segment_bytes, ..log::Config::default() };
     let log =
         Log::open(path, Arc::new(RealDisk::new(path, true)?), settings, log::Metrics::default()).map_err(failed)?;
-    let written = fill_log(&log, source, converter).await;
+    let written = fill_log(&log, source, converter, config.log_retained_bytes_max).await;
     log.close().await;
     written
 }
 
-async fn fill_log(log: &Log, source: &Source, converter: &mut Converter) -> Result<u64, Error> {
-    if let Some(applied) = applied_id(source) {
-        log.reset(applied).await.map_err(failed)?;
+async fn fill_log(log: &Log, source: &Source, converter: &mut Converter, history_bytes: u64) -> Result<u64, Error> {
+    let History { purged, entries, tail } = history::read(source, converter, history_bytes)?;
+    if let Some(purged) = purged {
+        log.reset(purged).await.map_err(failed)?;
+    }
+    let mut committed = entries.back().map(|entry| entry.id);
+    if committed.is_some() {
+        append(log, entries.into()).await?;
     }
     let (state, mut last) = (source.wal.hard_state, source.applied);
-    let (mut pending, mut pending_bytes, mut committed) = (Vec::new(), 0, None);
-    for entry in source.wal.entries_after(last.index)?.take_while(|_| source.has_tail) {
+    let (mut pending, mut pending_bytes) = (Vec::new(), 0);
+    for entry in tail.take_while(|_| source.has_tail) {
         let entry = entry?;
         if entry.term < last.term {
             return Err(Error::Invalid(format!(

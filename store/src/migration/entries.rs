@@ -3,12 +3,17 @@
 //! The result depends only on the entry, on the members, users and roles before it, and on settings that are equal across a cluster.
 //! So two members whose logs agreed under etcd have logs that agree here.
 
+use std::time::Duration;
+
 use bytes::{Bytes, BytesMut};
 use fairlead_etcdfile::raftpb::{self, ConfChange, Entry};
 use fairlead_proto::served::etcdserverpb as pb;
 use prost::Message;
+use prost::encoding::{DecodeContext, decode_key, skip_field};
+use serde::{Deserialize, Serialize};
 
 use super::Error;
+use super::backend::Backend;
 use super::buckets::Member;
 use super::roster::{Roster, parse_json};
 use crate::apply::{self, BatchId, Command, Proposal};
@@ -17,6 +22,13 @@ use crate::{auth, lease};
 
 /// No member has the id 0, so none waits for the results.
 const NO_PROPOSER: BatchId = BatchId { member: 0, boot: 0, batch: 0 };
+
+/// The fields of `InternalRaftRequest` that change users or roles.
+const AUTH_FIELDS: [u32; 11] = [1000, 1011, 1100, 1101, 1103, 1104, 1105, 1200, 1201, 1203, 1204];
+
+/// Its other fields, up to etcd 3.8.
+const OTHER_FIELDS: [u32; 22] =
+    [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 100, 1012, 1013, 1102, 1106, 1107, 1202, 1300, 1301, 1302, 9900];
 
 /// etcd's `InternalRaftRequest`, without the requests of auth and those that have no effect here: reads, lease checkpoints and
 /// etcd's own cluster version.
@@ -78,21 +90,51 @@ struct V2Request {
     value: Bytes,
 }
 
-#[derive(Default)]
+#[derive(Default, Serialize, Deserialize)]
 pub(super) struct Converter {
     /// The members after the last entry.
     pub(super) roster: Roster,
     pub(super) learners_max: usize,
     /// etcd raises a shorter TTL to this when it applies a grant; we do so before we propose it.
     pub(super) ttl_min: i64,
+    #[serde(skip)]
     pub(super) auth: auth::EtcdLog,
     /// etcd's cluster version after the last entry.
-    pub(super) cluster_version: Bytes,
+    pub(super) cluster_version: String,
     /// Whether etcd 3.5 or later has written the database. In a cluster of version 3.4, it applies entries by its own rules.
     pub(super) is_from_3_5_on: bool,
 }
 
 impl Converter {
+    /// Without members, users or roles.
+    pub(super) fn new(is_from_3_5_on: bool, is_from_3_6_on: bool, election_timeout: Duration) -> Converter {
+        // From 3.6 on the limit is a flag, and the members come from the database.
+        let learners_max = if is_from_3_6_on { usize::MAX } else { 1 };
+        Converter { learners_max, ttl_min: lease::ttl_min(election_timeout), is_from_3_5_on, ..Converter::default() }
+    }
+
+    /// For the entries after `backend`, once the members, users and roles have been set.
+    pub(super) fn for_database(backend: &mut Backend, election_timeout: Duration) -> Result<Converter, Error> {
+        let cluster_version = String::from_utf8_lossy(&backend.cluster_version()?).into_owned();
+        Ok(Converter {
+            cluster_version,
+            ..Converter::new(backend.term > 0, backend.is_from_3_6_on(), election_timeout)
+        })
+    }
+
+    /// Whether `entry` may change the members, users or roles, and with them how later entries are converted.
+    pub(super) fn reconfigures(entry: &Entry) -> bool {
+        let is_auth = |field| AUTH_FIELDS.contains(&field);
+        entry.kind != raftpb::ENTRY_NORMAL || !matches!(find_field(&entry.data, &is_auth), Ok(None))
+    }
+
+    /// Like [`Converter::convert`], for an earlier entry. Neither it nor one since may reconfigure.
+    pub(super) fn convert_earlier(&self, entry: &Entry) -> Result<Bytes, Error> {
+        // On a converter of its own, because later publications have replaced this entry's.
+        let request = Converter::default().request(entry)?;
+        Ok(payload(request.map(|it| self.proposal(it)).transpose().map_err(invalid(entry))?.flatten()))
+    }
+
     /// Follows an entry whose effect is in the database already. A learner among the database's members, `stored`, was
     /// accepted whatever the limit.
     pub(super) fn skip(&mut self, entry: &Entry, stored: &Roster) -> Result<(), Error> {
@@ -113,16 +155,12 @@ impl Converter {
             return seed::membership_entry(self.roster.nodes()).map_err(invalid(entry));
         }
         let Some(request) = self.request(entry)? else { return Ok(seed::blank_entry()) };
-        let is_3_4 = !self.is_from_3_5_on && self.cluster_version.starts_with(b"3.4.");
+        let is_3_4 = !self.is_from_3_5_on && self.cluster_version.starts_with("3.4.");
         let proposal = match auth::Change::from_etcd(entry.data.clone(), is_3_4).map_err(invalid(entry))? {
             Some(change) => Some(Proposal::Auth(self.auth.change(change).map_err(invalid(entry))?)),
             None => self.proposal(request).map_err(invalid(entry))?,
         };
-        let Some(proposal) = proposal else { return Ok(seed::blank_entry()) };
-        let mut payload = BytesMut::new();
-        apply::encode_header(NO_PROPOSER, 1, &mut payload);
-        proposal.encode(&mut payload);
-        Ok(payload.freeze())
+        Ok(payload(proposal))
     }
 
     /// The entry's request, unless it is of the v2 API. Notes published attributes and the cluster version.
@@ -135,10 +173,14 @@ impl Converter {
                 self.roster.publish(Member { id, ..parse_json(&v2.value).map_err(invalid(entry))? });
             }
             if path == "/0/version" {
-                self.cluster_version = v2.value.clone();
+                self.cluster_version = String::from_utf8_lossy(&v2.value).into_owned();
             }
             self.roster.has_v2_keys |= path.starts_with("/1/") && matches!(&v2.method[..], b"PUT" | b"POST");
             return Ok(None);
+        }
+        let is_unknown = |field| !OTHER_FIELDS.contains(&field) && !AUTH_FIELDS.contains(&field);
+        if let Some(field) = find_field(&entry.data, &is_unknown).map_err(invalid(entry))? {
+            return Err(invalid(entry)(format!("it has a request that this binary does not know (field {field})")));
         }
         let mut request = Request::decode(entry.data.clone()).map_err(invalid(entry))?;
         if let Some(Publication { member: id, attributes }) = request.publication.take() {
@@ -170,6 +212,26 @@ impl Converter {
     }
 }
 
+fn payload(proposal: Option<Proposal>) -> Bytes {
+    let Some(proposal) = proposal else { return seed::blank_entry() };
+    let mut payload = BytesMut::new();
+    apply::encode_header(NO_PROPOSER, 1, &mut payload);
+    proposal.encode(&mut payload);
+    payload.freeze()
+}
+
+/// The number of the first field of an encoded message that is `wanted`.
+fn find_field(mut message: &[u8], wanted: &dyn Fn(u32) -> bool) -> Result<Option<u32>, prost::DecodeError> {
+    while !message.is_empty() {
+        let (field, wire_type) = decode_key(&mut message)?;
+        if wanted(field) {
+            return Ok(Some(field));
+        }
+        skip_field(wire_type, field, &mut message, DecodeContext::default())?;
+    }
+    Ok(None)
+}
+
 fn conf_change(entry: &Entry) -> Result<ConfChange, Error> {
     if entry.kind != raftpb::ENTRY_CONF_CHANGE {
         return Err(invalid(entry)(format!("it has the unknown type {}", entry.kind)));
@@ -179,7 +241,7 @@ fn conf_change(entry: &Entry) -> Result<ConfChange, Error> {
 
 fn invalid<E: std::fmt::Display>(entry: &Entry) -> impl FnOnce(E) -> Error + use<E> {
     let index = entry.index;
-    move |error| Error::Invalid(format!("entry {index} of the WAL cannot be converted: {error}"))
+    move |error| Error::Invalid(format!("entry {index} of etcd's log cannot be converted: {error}"))
 }
 
 #[cfg(test)]

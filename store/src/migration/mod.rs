@@ -7,24 +7,30 @@
 //! `fairlead_etcdfile` reads the file formats; this module knows what etcd keeps in them. Memory does not grow with the number
 //! of keys.
 
+mod ahead;
 mod backend;
 mod buckets;
 mod directory;
 mod entries;
 mod export;
+mod history;
 mod inspect;
 mod layout;
 mod load;
 mod offline;
 mod progress;
+mod replica;
 mod roster;
 mod source;
 
+#[cfg(test)]
+mod replica_test;
 #[cfg(test)]
 mod snapshot_test;
 
 use std::io;
 
+pub use ahead::import_ahead;
 pub(crate) use backend::is_database;
 pub(crate) use directory::import_data_dir;
 pub(crate) use export::export;
@@ -34,6 +40,7 @@ pub(crate) use layout::is_original;
 pub(crate) use load::{ENDED_LEASE_TTL, load_for_replay, load_snapshot, load_until};
 pub use offline::{defragment, hash_kv};
 pub use progress::Progress;
+pub use replica::{KeyVersion, RaftSnapshot, Replica, ReplicaError};
 
 use crate::{engine, mvcc};
 

@@ -11,6 +11,7 @@ use super::backend::Backend;
 use super::entries::Converter;
 use super::roster::Roster;
 use super::{Digest, Error, Progress, inspect};
+use crate::log::LogId;
 
 const START_ETCD_ONCE: &str = "start etcd on this directory, let it catch up, stop it, and try again";
 
@@ -36,6 +37,11 @@ impl Source {
         inspect(&path, Digest::Ignored, progress).map_err(about(&path))?;
         let backend = Backend::open(&path).map_err(about(&path))?;
         let index = backend.consistent_index.max(snapshot_index);
+        Source::at(backend, wal, index)
+    }
+
+    /// Of a database that has the effects of the entries up to `index`.
+    pub(super) fn at(backend: Backend, wal: Wal, index: u64) -> Result<Source, Error> {
         let (commit, last) = (wal.hard_state.commit, wal.last_index().max(index));
         if commit > last {
             return Err(Error::Invalid(format!("the WAL ends at entry {last}, but entry {commit} was committed")));
@@ -55,6 +61,11 @@ impl Source {
             }
         };
         Ok(Source { backend, wal, applied: Position { index, term }, has_tail })
+    }
+
+    /// Our id of the last entry in the database.
+    pub(super) fn applied_id(&self) -> Option<LogId> {
+        self.applied.index.checked_sub(1).map(|index| LogId { term: self.applied.term, index })
     }
 
     /// Sets the roster of `converter` to the members at `applied`.

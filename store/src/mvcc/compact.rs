@@ -143,6 +143,15 @@ impl Mvcc {
         run_to_end(&self.shared)
     }
 
+    /// Does one step of [`Mvcc::finish_compaction`]. Returns whether there was one.
+    pub(crate) fn advance_compaction(&self) -> Result<bool, Error> {
+        match step(&self.shared)? {
+            Step::More | Step::Migrated => Ok(true),
+            Step::Flushed(engine) => remove(&self.shared, &engine).map(|()| true),
+            Step::Idle => Ok(false),
+        }
+    }
+
     /// The service that removes compacted rows.
     #[must_use]
     pub fn compactor(&self) -> Compactor {

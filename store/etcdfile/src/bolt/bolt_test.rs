@@ -132,3 +132,16 @@ fn no_changed_byte_causes_a_panic_and_the_digest_detects_each() {
     }
     fuzzing::database(&file[..300]);
 }
+
+#[test]
+fn scan_from_a_key_begins_in_its_leaf() {
+    let contents = contents(3000, |n| n % 50);
+    let (file, all) = (write(&contents, PAGE), &contents[1].1);
+    let mut database = Database::open(Cursor::new(file)).unwrap();
+    let bucket = database.buckets().unwrap().remove(1);
+    let keys = (0..3000).step_by(37).map(|n| (n, all[n].0.clone()));
+    for (at, key) in keys.chain([(0, Bytes::new()), (2999, "z".into())]) {
+        let found: Vec<_> = database.records_from(&bucket, &key).map(Result::unwrap).collect();
+        assert!(all.ends_with(&found) && (0..20).contains(&(found.len() - (3000 - at))), "{at}");
+    }
+}

@@ -18,7 +18,7 @@ mod write;
 mod bolt_test;
 
 pub use read::{Bucket, Database, Records};
-pub use write::{BucketWriter, Writer};
+pub use write::{BucketWriter, UnnamedBucket, Writer};
 
 const PAGE_HEADER_BYTES: usize = 16;
 const ELEMENT_BYTES: usize = 16;

@@ -55,6 +55,19 @@ impl Node {
         Ok(Node { page, bytes, is_leaf, count, next: 0, data_end: elements_end as u64 })
     }
 
+    /// In a branch, skips the children whose keys are all below `key`.
+    pub(super) fn seek(&mut self, key: &[u8]) {
+        let first_key = |element: usize| {
+            let at = PAGE_HEADER_BYTES + element * ELEMENT_BYTES;
+            let mut fields = &self.bytes[at..at + ELEMENT_BYTES];
+            let start = at.checked_add(fields.get_u32_le() as usize)?;
+            self.bytes.get(start..start.checked_add(fields.get_u32_le() as usize)?)
+        };
+        if !self.is_leaf {
+            self.next = (1..self.count).take_while(|it| first_key(*it).is_some_and(|first| first <= key)).count();
+        }
+    }
+
     pub(super) fn next(&mut self) -> Result<Option<Element>, Error> {
         if self.next == self.count {
             return Ok(None);

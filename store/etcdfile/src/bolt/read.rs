@@ -57,6 +57,12 @@ impl<R: Read + Seek> Database<R> {
         self.meta.pages * u64::from(self.meta.page_bytes)
     }
 
+    /// The id of the commit that it was opened at.
+    #[must_use]
+    pub fn transaction(&self) -> u64 {
+        self.meta.transaction
+    }
+
     /// All buckets, by name.
     ///
     /// # Errors
@@ -86,9 +92,14 @@ impl<R: Read + Seek> Database<R> {
         self.scan(bucket.root.clone())
     }
 
+    /// The records of `bucket` from the page on that would have `key`: those from `key` on, and some before it.
+    pub fn records_from(&mut self, bucket: &Bucket, key: &[u8]) -> Records<'_, R> {
+        Records { from: Some(Bytes::copy_from_slice(key)), ..self.records(bucket) }
+    }
+
     fn scan(&mut self, root: Root) -> Records<'_, R> {
         let visited = vec![0; self.meta.pages.div_ceil(8) as usize];
-        Records { database: self, root: Some(root), path: Vec::new(), visited, previous: None }
+        Records { database: self, root: Some(root), path: Vec::new(), visited, previous: None, from: None }
     }
 
     fn read_node(&mut self, page: u64, visited: &mut [u8]) -> Result<Node, Error> {
@@ -135,6 +146,7 @@ pub struct Records<'a, R> {
     /// A bit for each page.
     visited: Vec<u8>,
     previous: Option<Bytes>,
+    from: Option<Bytes>,
 }
 
 impl<R: Read + Seek> Records<'_, R> {
@@ -173,7 +185,9 @@ impl<R: Read + Seek> Records<'_, R> {
         if self.path.len() == DEPTH_MAX {
             return Err(Error::Page { page, reason: "it is too deep in the tree" });
         }
-        self.path.push(self.database.read_node(page, &mut self.visited)?);
+        let mut node = self.database.read_node(page, &mut self.visited)?;
+        self.from.iter().for_each(|key| node.seek(key));
+        self.path.push(node);
         Ok(())
     }
 }

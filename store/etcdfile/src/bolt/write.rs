@@ -34,6 +34,12 @@ pub struct BucketWriter<'a, W> {
     tree: Tree,
 }
 
+/// The records of a bucket that has no name yet.
+#[must_use]
+pub struct UnnamedBucket {
+    root: u64,
+}
+
 impl<W: Write + Seek> Writer<W> {
     /// Starts a database with pages of 4 KiB in `out`, which must be empty.
     ///
@@ -61,10 +67,29 @@ impl<W: Write + Seek> Writer<W> {
         name: &[u8],
         fill: impl FnOnce(&mut BucketWriter<'_, W>) -> io::Result<()>,
     ) -> io::Result<()> {
+        let bucket = self.unnamed_bucket(fill)?;
+        self.name_bucket(name, bucket)
+    }
+
+    /// The first half of [`Writer::bucket`], for a caller that cannot fill the buckets in the order of their names.
+    ///
+    /// # Errors
+    /// Those of `fill` and of the output.
+    pub fn unnamed_bucket(
+        &mut self,
+        fill: impl FnOnce(&mut BucketWriter<'_, W>) -> io::Result<()>,
+    ) -> io::Result<UnnamedBucket> {
         let mut bucket = BucketWriter { pages: &mut self.pages, tree: Tree::default() };
         fill(&mut bucket)?;
-        let root = bucket.tree.finish(&mut self.pages)?;
-        let header = [root.to_le_bytes(), [0; 8]].concat();
+        Ok(UnnamedBucket { root: bucket.tree.finish(&mut self.pages)? })
+    }
+
+    /// The second half of [`Writer::bucket`].
+    ///
+    /// # Errors
+    /// Those of the output; [`io::ErrorKind::InvalidInput`] for a name out of order.
+    pub fn name_bucket(&mut self, name: &[u8], bucket: UnnamedBucket) -> io::Result<()> {
+        let header = [bucket.root.to_le_bytes(), [0; 8]].concat();
         self.root.put(&mut self.pages, BUCKET_ELEMENT, name, &header)
     }
 

@@ -8,7 +8,7 @@
 //! short file; that is accepted only at the end of the last file, with nothing but zeros after it.
 
 use std::fs::File;
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::path::PathBuf;
 
 use bytes::Bytes;
@@ -44,15 +44,18 @@ pub(crate) enum Segment {
 }
 
 impl Segment {
-    fn open(&self) -> io::Result<(Box<dyn Read>, u64)> {
+    fn open(&self, offset: u64) -> io::Result<(Box<dyn Read>, u64)> {
         match self {
             Segment::File(path) => {
-                let file = File::open(path)?;
+                let mut file = File::open(path)?;
                 let length = file.metadata()?.len();
+                file.seek(SeekFrom::Start(offset))?;
                 Ok((Box::new(BufReader::with_capacity(1 << 18, file)), length))
             }
             #[cfg(any(test, fuzzing))]
-            Segment::Memory(bytes) => Ok((Box::new(io::Cursor::new(bytes.clone())), bytes.len() as u64)),
+            Segment::Memory(bytes) => {
+                Ok((Box::new(io::Cursor::new(bytes.slice(offset as usize..))), bytes.len() as u64))
+            }
         }
     }
 
@@ -72,6 +75,13 @@ enum Frame {
     Torn,
 }
 
+/// Where a reader goes on in the file that it has stopped in.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Resumption {
+    offset: u64,
+    crc: Option<u32>,
+}
+
 pub(super) struct Frames<'a> {
     /// The file being read, and those after it.
     segments: &'a [Segment],
@@ -83,13 +93,37 @@ pub(super) struct Frames<'a> {
     /// `None` before the first record: older files may have been deleted.
     crc: Option<u32>,
     pub(super) torn: bool,
+    /// Whether etcd may be writing the last file, which then ends at its first invalid record.
+    is_growing: bool,
 }
 
 impl<'a> Frames<'a> {
     pub(super) fn new(segments: &'a [Segment]) -> Result<Frames<'a>, Error> {
+        Frames::resume(segments, Resumption::default())
+    }
+
+    pub(super) fn resume(segments: &'a [Segment], at: Resumption) -> Result<Frames<'a>, Error> {
         let first = segments.first().ok_or(Error::Foreign { expected: "a WAL", reason: "it has no .wal file" })?;
-        let (input, file_bytes) = first.open()?;
-        Ok(Frames { segments, input, file_bytes, offset: 0, next_offset: 0, crc: None, torn: false })
+        let (input, file_bytes) = first.open(at.offset)?;
+        let Resumption { offset, crc } = at;
+        if offset > file_bytes {
+            return Err(first.damaged(offset, "the file has become shorter"));
+        }
+        Ok(Frames { segments, input, file_bytes, offset, next_offset: offset, crc, torn: false, is_growing: false })
+    }
+
+    pub(super) fn growing(self, is_growing: bool) -> Frames<'a> {
+        Frames { is_growing, ..self }
+    }
+
+    /// After the last record of a growing log that was read.
+    pub(super) fn resumption(&self) -> Resumption {
+        Resumption { offset: self.next_offset, crc: self.crc }
+    }
+
+    /// The number of files from the current one on.
+    pub(super) fn files_left(&self) -> usize {
+        self.segments.len()
     }
 
     /// An error at the record that was read last.
@@ -99,11 +133,16 @@ impl<'a> Frames<'a> {
 
     pub(super) fn next(&mut self) -> Result<Option<Record>, Error> {
         loop {
-            match (self.frame()?, self.segments.get(1)) {
+            let frame = self.frame();
+            if self.is_growing && self.segments.len() == 1 && !matches!(frame, Ok(Frame::Record(_))) {
+                self.next_offset = self.offset;
+                return Ok(None);
+            }
+            match (frame?, self.segments.get(1)) {
                 (Frame::Record(record), _) => return Ok(Some(record)),
                 (Frame::Torn, Some(_)) => return Err(self.damaged("a record is incomplete, and later files exist")),
                 (Frame::End, Some(next)) => {
-                    (self.input, self.file_bytes) = next.open()?;
+                    (self.input, self.file_bytes) = next.open(0)?;
                     (self.segments, self.next_offset) = (&self.segments[1..], 0);
                 }
                 (end, None) => {

@@ -4,6 +4,7 @@
 //! verifies it and notes the replacements, and [`Wal::entries_after`] yields the entries that remain.
 
 mod frames;
+mod tail;
 #[cfg(test)]
 mod wal_test;
 
@@ -13,6 +14,7 @@ use prost::Message;
 
 pub(crate) use self::frames::Segment;
 use self::frames::{CRC_RECORD, Frames, Record};
+pub use self::tail::{Tail, Written};
 use crate::Error;
 use crate::raftpb::{Entry, HardState};
 
@@ -55,6 +57,8 @@ struct Run {
 /// A verified log.
 pub struct Wal {
     segments: Vec<Segment>,
+    /// For each file, how many entry records precede it.
+    ordinals: Vec<u64>,
     /// The entries that were not replaced, by index. A snapshot from the leader leaves a gap.
     runs: Vec<Run>,
     /// The member and cluster that it belongs to.
@@ -85,24 +89,60 @@ pub fn files(directory: &Path) -> Result<Vec<(u64, PathBuf)>, Error> {
     Ok(found)
 }
 
+/// The sequence number of the file in `directory` from which on the entry `index` is written. `None` if it has been purged.
+///
+/// # Errors
+/// [`Error::Io`].
+pub fn file_with(directory: &Path, index: u64) -> Result<Option<u64>, Error> {
+    let first_index = |path: &Path| u64::from_str_radix(path.file_stem()?.to_str()?.split_once('-')?.1, 16).ok();
+    let found = files(directory)?.into_iter().rfind(|(_, path)| first_index(path).is_some_and(|first| first <= index));
+    Ok(found.map(|(sequence, _)| sequence))
+}
+
+fn segments(directory: &Path, first: u64) -> Result<Vec<Segment>, Error> {
+    let mut files = files(directory)?;
+    files.retain(|(sequence, _)| *sequence >= first);
+    if let Some(pair) = files.windows(2).find(|pair| pair[1].0 - pair[0].0 != 1) {
+        return Err(Segment::File(pair[1].1.clone()).damaged(0, "the file before it is missing"));
+    }
+    Ok(files.into_iter().map(|(_, path)| Segment::File(path)).collect())
+}
+
 impl Wal {
     /// Reads and verifies the log in `directory`.
     ///
     /// # Errors
     /// [`Error::Wal`], [`Error::Foreign`], [`Error::Io`].
     pub fn open(directory: &Path) -> Result<Wal, Error> {
-        let files = files(directory)?;
-        if let Some(pair) = files.windows(2).find(|pair| pair[1].0 - pair[0].0 != 1) {
-            return Err(Segment::File(pair[1].1.clone()).damaged(0, "the file before it is missing"));
-        }
-        Wal::read(files.into_iter().map(|(_, path)| Segment::File(path)).collect())
+        Wal::open_from(directory, 0)
+    }
+
+    /// Like [`Wal::open`], as if the files with a sequence number below `first` had been purged.
+    ///
+    /// # Errors
+    /// As [`Wal::open`].
+    pub fn open_from(directory: &Path, first: u64) -> Result<Wal, Error> {
+        Wal::read(segments(directory, first)?)
+    }
+
+    /// Like [`Wal::open`], while etcd may be writing. The newest file ends before its first invalid record.
+    ///
+    /// # Errors
+    /// As [`Wal::open`].
+    pub fn open_growing(directory: &Path) -> Result<Wal, Error> {
+        Wal::scan(segments(directory, 0)?, true)
     }
 
     pub(crate) fn read(segments: Vec<Segment>) -> Result<Wal, Error> {
+        Wal::scan(segments, false)
+    }
+
+    fn scan(segments: Vec<Segment>, is_growing: bool) -> Result<Wal, Error> {
         let (mut runs, mut snapshots, mut ordinal) = (Vec::new(), Vec::new(), 0);
         let (mut owner, mut hard_state) = (None, HardState::default());
-        let mut frames = Frames::new(&segments)?;
+        let (mut frames, mut ordinals) = (Frames::new(&segments)?.growing(is_growing), vec![0]);
         while let Some(record) = frames.next()? {
+            ordinals.resize(segments.len() + 1 - frames.files_left(), ordinal);
             match record.kind {
                 CRC_RECORD => {}
                 METADATA_RECORD => {
@@ -133,7 +173,7 @@ impl Wal {
             }
         }
         let (owner, torn) = (owner.ok_or_else(|| frames.damaged("the log names no member"))?, frames.torn);
-        Ok(Wal { segments, runs, owner, hard_state, snapshots, torn })
+        Ok(Wal { segments, ordinals, runs, owner, hard_state, snapshots, torn })
     }
 
     /// The index of the last entry, or 0.
@@ -149,13 +189,28 @@ impl Wal {
         snapshot.map(|at| at.term).or_else(|| term_in(&self.runs, index))
     }
 
+    /// The lowest index from which on the log has every entry up to `index`. `None` if it lacks that one.
+    #[must_use]
+    pub fn first_without_gap(&self, index: u64) -> Option<u64> {
+        let (last, earlier) = self.runs[..self.runs.partition_point(|run| run.first <= index)].split_last()?;
+        let extend = |first: u64, run: &Run| if run.last + 1 == first { run.first } else { first };
+        (last.last >= index).then(|| earlier.iter().rev().fold(last.first, extend))
+    }
+
     /// The entries above `index`, without a gap. A missing one is an error, with which the iteration ends.
     ///
     /// # Errors
     /// [`Error::Io`].
     pub fn entries_after(&self, index: u64) -> Result<Entries<'_>, Error> {
         let runs = &self.runs[self.runs.partition_point(|run| run.last <= index)..];
-        Ok(Entries { frames: Frames::new(&self.segments)?, runs, previous: index, ordinal: 0 })
+        let wanted = runs.first().map_or(0, |run| run.ordinal + (index + 1).saturating_sub(run.first));
+        let file = self.ordinals.partition_point(|before| *before <= wanted) - 1;
+        Ok(Entries {
+            frames: Frames::new(&self.segments[file..])?,
+            runs,
+            previous: index,
+            ordinal: self.ordinals[file],
+        })
     }
 }
 

@@ -118,3 +118,35 @@ fn missing_file_or_record_breaks_the_chain() {
     log.files[0].truncate(Log::new().files[0].len() + 8);
     assert!(log.read().is_err());
 }
+
+#[test]
+fn entries_are_found_from_any_file_and_a_gap_bounds_the_earlier_ones() {
+    let log = Log::new().entries(1, 1..=3).cut().cut().entries(1, 4..=5).entries(2, 5..=6).cut().entries(2, 9..=10);
+    let wal = log.read().unwrap();
+    for index in [0, 1, 2, 3, 4, 5, 8, 9] {
+        assert_eq!(wal.entries_after(index).unwrap().next().unwrap().unwrap().index, index + 1);
+    }
+    assert_eq!([0, 1, 6, 7, 10, 11].map(|at| wal.first_without_gap(at)), [None, Some(1), Some(1), None, Some(9), None]);
+}
+
+#[test]
+fn tail_returns_each_record_once_however_the_writes_are_cut() {
+    let log = Log::new().entries(1, 1..=3).cut().entries(1, 4..=6);
+    let directory = tempfile::tempdir().unwrap();
+    let paths = ["0-0.wal", "1-4.wal"].map(|name| directory.path().join(name));
+    std::fs::write(&paths[0], "").unwrap();
+    let (mut tail, mut indexes) = (Tail::open(directory.path(), 1).unwrap(), Vec::new());
+    for (path, file) in paths.iter().zip(&log.files) {
+        for written in (0..file.len()).step_by(97).chain([file.len()]) {
+            std::fs::write(path, [&file[..written], &vec![0; 4096 - written]].concat()).unwrap();
+            for record in tail.read(usize::MAX).unwrap() {
+                indexes.extend(if let Written::Entry(entry) = record { Some(entry.index) } else { None });
+            }
+        }
+    }
+    assert_eq!((indexes, tail.is_at_end()), (vec![1, 2, 3, 4, 5, 6], true));
+    assert_eq!([3, 4].map(|index| file_with(directory.path(), index).unwrap()), [Some(0), Some(1)]);
+    let mut behind = Tail::open(directory.path(), 3).unwrap();
+    std::fs::remove_file(&paths[0]).unwrap();
+    assert!(behind.read(1).is_err() && Tail::open(directory.path(), 3).is_err());
+}

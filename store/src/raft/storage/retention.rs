@@ -18,6 +18,7 @@ use super::Replica;
 use super::catch_up::CatchUp;
 use crate::config::Config;
 use crate::log::Log;
+use crate::member::version;
 use crate::raft::base::types::{LogId, TypeConfig};
 
 /// What is kept of a log that has become too long: followers that lag are spared a snapshot by that much.
@@ -97,7 +98,10 @@ impl Retention {
         let surplus = surplus?;
         let bytes_max = self.bytes_max.saturating_mul(CATCH_UP_FACTOR);
         if self.log.excess(bytes_max, self.bytes_max / KEPT).is_none() {
-            return Some(limit.map_or(surplus, |limit| limit.min(surplus)));
+            // An import leaves this version until every member has moved from etcd. Those that have not, or that wait for a
+            // majority to move, lag, and a snapshot for them would stop writes for as long as it takes.
+            let is_moving = replica.tables.members.cluster_version() == version::OPERATIONS;
+            return (!is_moving).then(|| limit.map_or(surplus, |limit| limit.min(surplus)));
         }
         if self.catch_up.abandon_below(surplus) {
             tracing::warn!(target: "raft", bytes_max, "a member receives the log more slowly than it is written; it will need another snapshot");
