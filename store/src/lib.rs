@@ -14,6 +14,7 @@ pub mod disk;
 pub mod engine;
 #[cfg(feature = "failpoints")]
 pub mod failpoints;
+pub mod fence;
 pub mod formats;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;

@@ -77,8 +77,16 @@ const UNFINISHED_CHANGES: [&[u8]; 2] = [meta::DOWNGRADE, meta::MEMBER_CHANGE];
 /// The keys of `Family::Meta`, as [from, to), for the members that the old cluster had removed.
 const REMOVED_IDS: (&[u8], &[u8]) = (b"removed/", b"removed0");
 
-/// Of the directories in which `member repair` and a restore with `--replace` leave old files. No start reads them.
-const SET_ASIDE_PREFIXES: [&str; 4] = ["member.damaged-", "member.old-", "log.damaged-", "log.old-"];
+/// Of the directories that `member repair`, a restore with `--replace` and `back-to-etcd` leave. No start reads them.
+const SET_ASIDE_PREFIXES: [&str; 7] = [
+    "member.damaged-",
+    "member.old-",
+    "log.damaged-",
+    "log.old-",
+    "member.for-etcd",
+    "member.fairlead",
+    "log.fairlead",
+];
 
 /// A restore reads little twice, and would only fill a member's cache.
 const BLOCK_CACHE_BYTES: usize = 8 << 20;
@@ -230,7 +238,10 @@ fn fill(snapshot: &Path, form: Form, config: &Config, engine: OpenEngine, option
     let (from, to) = meta::incarnation_range();
     batch.delete_range(Family::Meta, from, to);
     batch.delete_range(Family::Meta, REMOVED_IDS.0, REMOVED_IDS.1);
-    UNFINISHED_CHANGES.into_iter().chain([meta::ARCHIVE]).for_each(|key| batch.delete(Family::Meta, key));
+    UNFINISHED_CHANGES
+        .into_iter()
+        .chain([meta::ARCHIVE, crate::fence::KEY])
+        .for_each(|key| batch.delete(Family::Meta, key));
     if meta::cluster_version(&*engine.snapshot())? > Some(version::OPERATIONS) {
         // As after a backup in etcd's form. Raising the version again starts a new epoch, which no earlier request ID has.
         batch.put(Family::Meta, meta::CLUSTER_VERSION, version::OPERATIONS.to_be_bytes().to_vec());

@@ -57,11 +57,14 @@ impl Routes {
     pub(crate) fn new(context: &rpc::Context, raft: Router) -> Result<Routes, String> {
         let traces = http::Traces::start(context)?;
         let grpc = traces.router(rpc::services(context));
-        let clients = http::ClientRouters::new(context, &grpc, traces.router(rpc::routes(context)));
+        // On the gRPC port even if HTTP has its own, because that is the one which `--endpoints` names.
+        let fence = rpc::fence::routes(context);
+        let clients =
+            http::ClientRouters::new(context, &grpc, traces.router(rpc::routes(context)).merge(fence.clone()));
         Ok(Routes {
             peers: raft.merge(http::router(context)),
             kv: traces.shortcut(rpc::kv_shortcut(context)),
-            grpc,
+            grpc: fence.merge(grpc),
             both: clients.both,
             http: clients.http,
             metrics: http::metrics_router(context),

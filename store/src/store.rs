@@ -27,6 +27,7 @@ use crate::config::{ClientPolicy, ClusterState, Config, Url};
 use crate::data_dir::{self, DataDir};
 use crate::disk::{self, RESERVE_BYTES_DEFAULT, Reserve};
 use crate::engine::rocks::{self, RocksEngine};
+use crate::fence::prepare::{self, Preparer};
 use crate::integrity::Reading;
 use crate::lease::{self, Lessor};
 use crate::log::{self, Log, RealDisk};
@@ -215,7 +216,8 @@ impl Store {
         let outside = (outside, dial_with(net::Connector::snapshot_channel)?);
         let rooms = (rooms, auth.clone(), reserve.clone());
         let running = raft::start_with(&config, &membership, opened, rooms, outside, stop.clone()).await?;
-        let extras = rpc::Extras { options, auth, node: Some(running.handle.clone()), ..Default::default() };
+        let preparer = Arc::new(Preparer::new(&config, membership.incarnation));
+        let extras = rpc::Extras { options, auth, node: Some(running.handle.clone()), preparer, ..Default::default() };
         let rooms = Rooms { compactor: mvcc.compactor(), mvcc, hub, tables, reserve };
         let context = context(&config, &running, &rooms, metrics, StdRng::from_rng(&mut rng), &stop, extras);
         Ok(Store { config, membership, running, context, rooms, listeners, stop, _dir: dir })
@@ -251,6 +253,7 @@ impl Store {
         spawn_rooms(&mut tasks, &config, &running.handle, rooms, &context.metrics, &stop);
         tasks.spawn_boxed(rpc::disk_alarm::run_in(context.clone(), Some(config.data_dir.join("member"))).map(Ok));
         tasks.spawn_boxed(backup::run(context.clone(), config.data_dir.clone(), membership.incarnation).map(Ok));
+        tasks.spawn_boxed(prepare::run(context.clone()).map(Ok));
         let handle = running.handle.clone();
         let serving = async {
             let settings = &context.extras().options.cluster;

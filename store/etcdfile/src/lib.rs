@@ -9,6 +9,7 @@ mod error;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 pub mod raftpb;
+pub mod seed;
 pub mod snap;
 pub mod wal;
 

@@ -24,6 +24,7 @@ use super::{entry, meta};
 use crate::alarm::{self, Alarms};
 use crate::auth::{self, Auth, Identity};
 use crate::engine::{self, Batch, Engine, Family};
+use crate::fence;
 use crate::lease::{self, Lessor};
 use crate::member::{self, Members, version};
 use crate::metrics::Metrics;
@@ -243,6 +244,8 @@ impl Applying<'_> {
         let mut answers = Vec::with_capacity(count.min(4096) as usize);
         for _ in 0..count {
             let answer = match Proposal::decode(&mut body).map_err(bad)? {
+                proposal if self.tables.members.fence().is_set() && !fence::admits(&proposal) => Answer::Fenced,
+                Proposal::Fence(next) => Answer::Cluster(fence::apply(next, index, self.tables, self.group.batch())),
                 Proposal::Command(command) => self.command_of(None, None, term, command)?,
                 Proposal::Stamped(identity, command) => self.command_of(Some(identity), None, term, command)?,
                 Proposal::Once(id, identity, command) => {

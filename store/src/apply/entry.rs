@@ -37,7 +37,7 @@ pub(crate) fn validate(mut entry: Bytes, cluster: u32, bytes_max: usize) -> Resu
         needed = needed.max(Proposal::decode(&mut entry)?.version_needed());
     }
     if Tracked::take(&mut entry).is_some() {
-        needed = version::TRACKED_BATCHES;
+        needed = needed.max(version::TRACKED_BATCHES);
     }
     if let Some(raised) = cluster_version(entry)? {
         needed = needed.max(version::VERSION_RECORD).max(raised);
@@ -105,5 +105,14 @@ mod tests {
         assert_eq!(check(2, 2), Ok(()));
         let tracked = |cluster| validate(Tracked { id: ID, since: 1 }.without_commands(), cluster, 100);
         assert_eq!([6, 7].map(tracked), [Err(Invalid::NeedsVersion { needed: 7, cluster: 6 }), Ok(())]);
+    }
+
+    #[test]
+    fn a_tracked_batch_needs_the_version_of_its_newest_proposal() {
+        let mut commands = BytesMut::new();
+        Proposal::Fence(crate::fence::Fence::default()).encode(&mut commands);
+        commands.put_slice(&Tracked { id: ID, since: 1 }.without_commands()[command::HEADER_BYTES..]);
+        let check = |cluster| validate(entry(1, &commands), cluster, 100);
+        assert_eq!([7, 8].map(check), [Err(Invalid::NeedsVersion { needed: 8, cluster: 7 }), Ok(())]);
     }
 }

@@ -10,6 +10,7 @@ use super::proposal::Proposal;
 use super::requests::{Attempt, Kept, Requests};
 use crate::auth::{Auth, Identity};
 use crate::engine::Batch;
+use crate::fence::{self, Fence};
 
 /// One request of a log entry.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,7 +25,7 @@ pub enum Logged {
     /// A change of the cluster's own tables.
     Cluster,
     /// A Txn that had no effect, because its request ID was applied before or has expired; or any request of a batch that was
-    /// applied before.
+    /// applied before, or that came while the fence was set.
     Skipped,
 }
 
@@ -34,6 +35,7 @@ pub struct LogReader {
     auth: Auth,
     requests: Requests,
     batches: Batches,
+    fence: Fence,
 }
 
 impl LogReader {
@@ -48,6 +50,13 @@ impl LogReader {
             return Ok(vec![Logged::Skipped; count as usize]);
         }
         let mut logged = |proposal| match proposal {
+            proposal if self.fence.is_set() && !fence::admits(&proposal) => Logged::Skipped,
+            Proposal::Fence(next) => {
+                if next.follows(self.fence) {
+                    self.fence = next;
+                }
+                Logged::Cluster
+            }
             Proposal::Command(command) => self.command(None, command),
             Proposal::Stamped(identity, command) => self.command(Some(identity), command),
             Proposal::Once(id, identity, command) => {

@@ -12,6 +12,7 @@ use super::outcome::{Applied, Outcome, Refusal};
 use super::requests::{RequestId, Skipped};
 use super::txn;
 use crate::auth::Identity;
+use crate::fence::Fence;
 use crate::member::version;
 use crate::{auth, member};
 
@@ -21,6 +22,7 @@ const STAMPED: u8 = 14;
 const ONCE: u8 = 15;
 /// An auth change with a grant by etcd's rule. Under [`AUTH`], an older release would skip it and diverge; at this kind it exits.
 const ETCD_GRANT: u8 = 18;
+const FENCE: u8 = 19;
 
 /// One request in a log entry.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,6 +35,8 @@ pub(crate) enum Proposal {
     Once(RequestId, Option<Identity>, Command),
     Auth(auth::Change),
     Cluster(member::Change),
+    /// Sets or cancels the fence. Its answer is [`Answer::Cluster`].
+    Fence(Fence),
 }
 
 /// The result of applying a [`Proposal`] of the same variant.
@@ -45,6 +49,8 @@ pub(crate) enum Answer {
     Skipped(Skipped),
     Auth(auth::Answer),
     Cluster(member::Answer),
+    /// Any proposal that had no effect because the fence is set.
+    Fenced,
 }
 
 /// An applied proposal, for the member that proposed it.
@@ -83,6 +89,7 @@ impl Proposal {
             Proposal::Stamped(..) | Proposal::Auth(_) => version::OPERATIONS,
             Proposal::Cluster(change) => change.version_needed(),
             Proposal::Once(..) => version::REQUEST_IDS,
+            Proposal::Fence(_) => version::FENCE,
         }
     }
 
@@ -95,6 +102,7 @@ impl Proposal {
             Proposal::Once(_, Some(identity), command) => RequestId::BYTES + 5 + stamped_len(identity, command),
             Proposal::Auth(change) => change.encoded_len(),
             Proposal::Cluster(change) => change.encoded_len(),
+            Proposal::Fence(fence) => fence.encoded_len(),
         }
     }
 
@@ -114,6 +122,7 @@ impl Proposal {
             Proposal::Auth(change) if change.is_etcd_grant() => encode_message(ETCD_GRANT, change, out),
             Proposal::Auth(change) => encode_message(AUTH, change, out),
             Proposal::Cluster(change) => encode_message(CLUSTER, change, out),
+            Proposal::Fence(fence) => encode_message(FENCE, fence, out),
         }
     }
 
@@ -122,6 +131,7 @@ impl Proposal {
         match buf.first() {
             Some(&(AUTH | ETCD_GRANT)) => decode_message(buf).map(Proposal::Auth),
             Some(&CLUSTER) => decode_message(buf).map(Proposal::Cluster),
+            Some(&FENCE) => decode_message(buf).map(Proposal::Fence),
             Some(&STAMPED) => decode_stamped(split_body(buf)?.1).ok_or(Error::Body(STAMPED)),
             Some(&ONCE) => decode_once(split_body(buf)?.1).ok_or(Error::Body(ONCE)),
             _ => Command::decode(buf).map(Proposal::Command),

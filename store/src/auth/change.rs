@@ -122,6 +122,10 @@ impl Change {
         matches!(self.operation, Some(Operation::EtcdGrant(_)))
     }
 
+    pub(crate) fn is_login(&self) -> bool {
+        matches!(self.operation, Some(Operation::Login(_)))
+    }
+
     pub(super) fn identity(&self) -> Option<Identity> {
         self.header.as_ref().map(|header| Identity { name: header.user.clone(), revision: header.revision })
     }

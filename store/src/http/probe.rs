@@ -145,7 +145,7 @@ fn record(ctx: &Context, probe: &Probe, check: Check, passed: bool) {
 /// The text that a client would have been given.
 pub(super) async fn read(ctx: &Context, serializable: bool) -> Result<(), String> {
     if !serializable {
-        ctx.consensus.read_barrier().await.map_err(|error| tonic::Status::from(error).message().to_owned())?;
+        ctx.linearize().await.map_err(|status| status.message().to_owned())?;
     }
     // A range would count all keys, whatever its limit.
     let one = pb::RangeRequest { key: "\0".into(), keys_only: true, ..Default::default() };

@@ -39,6 +39,10 @@ impl Change {
         Change { archive_record: Some(record), ..Change::default() }
     }
 
+    pub(crate) fn is_archive_record(&self) -> bool {
+        self.archive_record.is_some()
+    }
+
     /// The cluster version from which it may be in the log.
     pub(crate) fn version_needed(&self) -> u32 {
         if self.archive_record.is_some() { version::ARCHIVE_RECORD } else { version::OPERATIONS }

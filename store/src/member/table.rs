@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use super::{Roster, Seat, Seats, Step, version};
 use crate::apply::meta;
 use crate::engine::{self, Direction, Family, Snapshot};
+use crate::fence::{self, Fence};
 use crate::raft::wire;
 
 /// Why the family could not be loaded.
@@ -60,6 +61,7 @@ pub struct Members {
     request_epoch: Arc<AtomicU64>,
     /// Empty where the state records none.
     archive_record: Arc<RwLock<Bytes>>,
+    fence: Arc<fence::Mirror>,
 }
 
 impl Members {
@@ -97,6 +99,7 @@ impl Members {
             return Err(Error::Malformed { key });
         }
         let roster = load_roster(snapshot)?;
+        self.fence.replace(Fence::load(snapshot)?);
         self.set_archive_record(snapshot.get(Family::Meta, meta::ARCHIVE)?.unwrap_or_default());
         *self.table.write().expect("no holder of the lock panics") = loaded;
         self.roster.send_replace(roster);
@@ -197,6 +200,10 @@ impl Members {
 
     pub(crate) fn set_request_epoch(&self, epoch: u64) {
         self.request_epoch.store(epoch, Ordering::Release);
+    }
+
+    pub(crate) fn fence(&self) -> &fence::Mirror {
+        &self.fence
     }
 
     /// The value of [`meta::ARCHIVE`].

@@ -17,6 +17,8 @@ pub(super) const MEMBERS_REMOVED: &str = "members_removed";
 pub(super) const META: &str = "meta";
 /// Our own, which etcd ignores: the table of applied batches.
 pub(super) const BATCHES: &str = "fairlead_batches";
+/// Our own, which etcd ignores: the record of the fence.
+pub(super) const FENCE: &str = "fairlead_fence";
 /// Our own, which etcd ignores: the table of request IDs, without the responses.
 pub(super) const REQUESTS: &str = "fairlead_requests";
 

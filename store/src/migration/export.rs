@@ -2,22 +2,26 @@
 //!
 //! The database has the layout of etcd 3.5 and names no cluster version, so that 3.4 and later versions accept it too.
 
+mod directory;
+
 use std::fs::File;
 use std::io::{self, BufWriter, Seek};
 use std::ops::ControlFlow;
 
 use fairlead_etcdfile::bolt::{BucketWriter, Writer};
 use fairlead_etcdfile::digest;
+use fairlead_etcdfile::wal::Position;
 use prost::Message;
 
+pub(crate) use self::directory::{EtcdCluster, export_snap_dir};
 use super::buckets::{self, ours};
 use crate::alarm::Alarms;
 use crate::apply::{batches, meta, requests};
 use crate::engine::{Direction, Family, Snapshot};
-use crate::lease;
 use crate::member::Members;
 use crate::mvcc::{self, Revision};
 use crate::raft::seed;
+use crate::{fence, lease};
 
 /// Each etcd rejects a storage version above its own, but for 3.4, which takes this one. Later ones upgrade from it.
 const STORAGE_VERSION: &[u8] = b"3.5.0";
@@ -26,19 +30,48 @@ const BUFFER_BYTES: usize = 1 << 20;
 
 type Bucket<'a, 'f> = BucketWriter<'a, BufWriter<&'f mut File>>;
 
+/// What a replay of the log on top of a backup needs: the bucket, the prefix in `Family::Meta`, and the bytes kept of each value.
+pub(super) const REPLAY_TABLES: [(&str, &[u8], usize); 3] = [
+    (buckets::BATCHES, batches::TABLE, requests::RECORD_HEAD_BYTES),
+    (buckets::FENCE, fence::TABLE, usize::MAX),
+    (buckets::REQUESTS, requests::TABLE, requests::RECORD_HEAD_BYTES),
+];
+
+/// What a database is written for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Backup,
+    /// An etcd member starts on it. It has neither alarms nor [`REPLAY_TABLES`].
+    Member,
+}
+
 /// Writes `state` into the empty `file`, and rewinds it.
 pub(crate) fn export(state: &dyn Snapshot, file: &mut File) -> io::Result<()> {
-    let members = members(state)?;
+    // etcd counts log entries from 1.
+    let (term, index) = meta::applied(state).map_err(io::Error::other)?.map_or((0, 0), |(term, at)| (term, at + 1));
+    write_database(state, &members(state)?, Position { index, term }, Purpose::Backup, file)?;
+    digest::append(file)?;
+    file.rewind()
+}
+
+fn write_database(
+    state: &dyn Snapshot,
+    members: &[buckets::Member],
+    at: Position,
+    purpose: Purpose,
+    file: &mut File,
+) -> io::Result<()> {
+    let is_backup = purpose == Purpose::Backup;
     let mut compacted = -1;
     let mut database = Writer::new(BufWriter::with_capacity(BUFFER_BYTES, &mut *file))?;
-    database.bucket(buckets::ALARM.as_bytes(), |out| write_alarms(state, out))?;
+    database.bucket(buckets::ALARM.as_bytes(), |out| if is_backup { write_alarms(state, out) } else { Ok(()) })?;
     database.bucket(buckets::AUTH.as_bytes(), |out| write_auth(state, out))?;
     for (name, prefix) in [(buckets::AUTH_ROLES, ours::ROLE), (buckets::AUTH_USERS, ours::USER)] {
         database.bucket(name.as_bytes(), |out| scan_prefix(state, prefix, |name, value| out.put(name, value)))?;
     }
     database.bucket(buckets::CLUSTER.as_bytes(), |_| Ok(()))?;
-    for (name, table) in [(buckets::BATCHES, batches::TABLE), (buckets::REQUESTS, requests::TABLE)] {
-        let records = replay_records(state, table)?;
+    for (name, table, bytes_max) in REPLAY_TABLES.into_iter().filter(|_| is_backup) {
+        let records = replay_records(state, table, bytes_max)?;
         if !records.is_empty() {
             database.bucket(name.as_bytes(), |out| write_sorted(records, out))?;
         }
@@ -50,10 +83,8 @@ pub(crate) fn export(state: &dyn Snapshot, file: &mut File) -> io::Result<()> {
         write_sorted(members.iter().map(record).collect::<io::Result<_>>()?, out)
     })?;
     database.bucket(buckets::MEMBERS_REMOVED.as_bytes(), |out| write_removed(state, out))?;
-    database.bucket(buckets::META.as_bytes(), |out| write_meta(state, &members, compacted, out))?;
-    drop(database.finish()?);
-    digest::append(file)?;
-    file.rewind()
+    database.bucket(buckets::META.as_bytes(), |out| write_meta(members, at, compacted, out))?;
+    database.finish().map(drop)
 }
 
 fn write_sorted(mut records: Vec<(Vec<u8>, Vec<u8>)>, out: &mut Bucket<'_, '_>) -> io::Result<()> {
@@ -81,10 +112,10 @@ fn flow(result: &io::Result<()>) -> ControlFlow<()> {
 }
 
 /// A salvage needs these to replay the log on top of the backup.
-fn replay_records(state: &dyn Snapshot, table: &[u8]) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
+fn replay_records(state: &dyn Snapshot, table: &[u8], bytes_max: usize) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
     let mut records = Vec::new();
     scan_prefix(state, table, |key, value| {
-        records.push((key.to_vec(), value[..value.len().min(requests::RECORD_HEAD_BYTES)].to_vec()));
+        records.push((key.to_vec(), value[..value.len().min(bytes_max)].to_vec()));
         Ok(())
     })?;
     Ok(records)
@@ -155,16 +186,14 @@ fn members(state: &dyn Snapshot) -> io::Result<Vec<buckets::Member>> {
 }
 
 fn write_meta(
-    state: &dyn Snapshot,
     members: &[buckets::Member],
+    Position { index, term }: Position,
     compacted: i64,
     out: &mut Bucket<'_, '_>,
 ) -> io::Result<()> {
     let ids = |learners| members.iter().filter(|it| it.is_learner == learners).map(|it| it.id).collect::<Vec<_>>();
     let conf_state = serde_json::json!({ "voters": ids(false), "learners": ids(true), "auto_leave": false });
     out.put(buckets::CONF_STATE, conf_state.to_string().as_bytes())?;
-    // etcd counts log entries from 1.
-    let (term, index) = meta::applied(state).map_err(io::Error::other)?.map_or((0, 0), |(term, at)| (term, at + 1));
     out.put(buckets::CONSISTENT_INDEX, &index.to_be_bytes())?;
     if compacted >= 0 {
         let revision = buckets::revision_key(Revision { main: compacted, sub: 0 }, false);

@@ -12,7 +12,7 @@ use super::backend::Backend;
 use super::buckets::{self, ours};
 use super::progress::Meter;
 use super::{Error, Progress};
-use crate::apply::{batches, meta, requests};
+use crate::apply::meta;
 use crate::engine::{Batch, Direction, Engine, Family, schema};
 use crate::member::version;
 use crate::mvcc::{Importer, StoredVersion};
@@ -60,10 +60,10 @@ pub(crate) fn load_for_replay(path: &Path, engine: &dyn Engine, progress: Option
     Ok(engine.write(rows_for_replay(path)?)?)
 }
 
-/// The rows of the file at `path` that a restore drops, but that decide what later log entries do: alarms, applied batches and request IDs.
+/// The rows of the file at `path` that a restore drops, but that decide what later log entries do: alarms, applied batches, the fence and request IDs.
 pub(super) fn rows_for_replay(path: &Path) -> Result<Batch, Error> {
     let (mut backend, mut batch) = (Backend::open(path)?, Batch::default());
-    for (name, table) in [(buckets::BATCHES, batches::TABLE), (buckets::REQUESTS, requests::TABLE)] {
+    for (name, table, _) in super::export::REPLAY_TABLES {
         backend.scan(name, |key, value| {
             batch.put(Family::Meta, [table, &key].concat(), value);
             Ok(())

@@ -15,6 +15,7 @@ mod salvage;
 mod set_aside;
 mod shell;
 mod stopped;
+mod switch;
 
 use std::io;
 
@@ -23,6 +24,7 @@ pub(crate) use replay::offline_applier;
 pub use salvage::{Salvage, Salvaged};
 pub use shell::{directory_flags, quoted, quoted_path};
 pub use stopped::Stopped;
+pub use switch::{OnStep, switch_to_etcd, undo_switch};
 
 pub(crate) fn failed(error: impl std::error::Error) -> io::Error {
     match crate::migration::with_causes(&error) {

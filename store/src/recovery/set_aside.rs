@@ -108,7 +108,7 @@ pub(super) fn move_entries(from: &Path, to: &Path, is_moved: &dyn Fn(&str) -> bo
     [to, from].iter().try_for_each(|directory| File::open(directory)?.sync_all())
 }
 
-fn exchange(new: &Path, current: &Path) -> io::Result<()> {
+pub(super) fn exchange(new: &Path, current: &Path) -> io::Result<()> {
     match renameat_with(CWD, new, CWD, current, RenameFlags::EXCHANGE) {
         // The file system cannot do it in one step.
         Err(Errno::INVAL | Errno::NOSYS) => {

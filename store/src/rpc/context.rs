@@ -130,6 +130,7 @@ pub(crate) struct Extras {
     /// `None` in a context that was made from [`Parts`] alone: it changes neither members nor users.
     pub(crate) node: Option<Handle>,
     pub(crate) archive: Arc<crate::archive::Health>,
+    pub(crate) preparer: Arc<crate::fence::prepare::Preparer>,
 }
 
 struct Shared {

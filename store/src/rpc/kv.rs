@@ -52,7 +52,7 @@ impl KvService {
             self.ctx.reads_released().await;
         } else {
             phases.enter(Phase::Barrier);
-            self.ctx.consensus.read_barrier().await?;
+            self.ctx.linearize().await?;
         }
         phases.enter(Phase::Read);
         let begun = Instant::now();
@@ -80,7 +80,7 @@ impl KvService {
             self.ctx.reads_released().await;
         } else {
             phases.enter(Phase::Barrier);
-            self.ctx.consensus.read_barrier().await?;
+            self.ctx.linearize().await?;
         }
         phases.enter(Phase::Read);
         let large = ranges(&r).any(|range| range.is_some_and(is_large))
@@ -182,7 +182,7 @@ impl Kv for KvService {
         if r.serializable {
             self.ctx.reads_released().await;
         } else {
-            self.ctx.consensus.read_barrier().await?;
+            self.ctx.linearize().await?;
         }
         self.ctx.metrics.mvcc.range_total.inc();
         call.ctx.access()?.read(&r.key, &r.range_end)?;

@@ -75,7 +75,8 @@ impl LeaseService {
     async fn time_to_live(&self, r: pb::LeaseTimeToLiveRequest) -> Result<pb::LeaseTimeToLiveResponse, Status> {
         self.ctx.access()?.authenticated()?;
         fail::fail_point!("beforeLookupWhenLeaseTimeToLive");
-        let Some(time) = self.ctx.consensus.lease_time(r.id).await? else {
+        self.ctx.require_unfenced().await?;
+        let Some(time) = self.ctx.consensus.lease_time(r.id).await.map_err(|error| self.ctx.unserved(error))? else {
             let header = Some(self.ctx.header(self.ctx.mvcc.revision()));
             return Ok(pb::LeaseTimeToLiveResponse { header, id: r.id, ttl: -1, ..Default::default() });
         };
@@ -217,7 +218,8 @@ async fn renew(
     check_keys(ctx, &[request.id], Access::write_keys).await?;
     // The revision before the renewal: what the client reads at it was not deleted by this lease's end.
     let header = Some(ctx.header(ctx.mvcc.revision()));
-    let renewed = ctx.consensus.renew_lease(request.id).await?;
+    ctx.require_unfenced().await?;
+    let renewed = ctx.consensus.renew_lease(request.id).await.map_err(|error| ctx.unserved(error))?;
     if renewed.is_some() {
         ctx.metrics.lease.renewed_total.inc();
     }

@@ -72,6 +72,7 @@ impl Maintenance for MaintenanceService {
         let ctx = &self.ctx;
         let (raft, sizes) = (ctx.consensus.status(), ctx.mvcc.sizes());
         let no_leader = raft.leader.is_none().then(|| NO_LEADER.text.to_owned());
+        let fenced = ctx.members.fence().is_set().then(|| crate::fence::MESSAGE.to_owned());
         let alarms = ctx.active_alarms().into_iter().map(|alarm| {
             let name = pb::AlarmType::try_from(alarm.alarm).map_or("UNKNOWN", |alarm| alarm.as_str_name());
             format!("memberID:{} alarm:{name}", alarm.member_id)
@@ -84,7 +85,7 @@ impl Maintenance for MaintenanceService {
             raft_index: raft.committed_index,
             raft_term: raft.term,
             raft_applied_index: raft.applied_index,
-            errors: no_leader.into_iter().chain(alarms).collect(),
+            errors: no_leader.into_iter().chain(fenced).chain(alarms).collect(),
             db_size_in_use: sizes.in_use,
             is_learner: raft.learner,
             storage_version: ctx.cluster_version(),

@@ -13,6 +13,7 @@ mod deadline;
 pub mod disk_alarm;
 mod durations;
 mod election;
+pub(crate) mod fence;
 mod fitness;
 mod gzip;
 mod header;

@@ -155,7 +155,7 @@ async fn placed(ctx: &Context, txn: pb::TxnRequest) -> Result<Placed, Status> {
 
 /// Reads at most one key, with everything acknowledged before in sight: the revision and the key.
 pub(super) async fn read(ctx: &Context, range: pb::RangeRequest) -> Result<(i64, Option<mvccpb::KeyValue>), Status> {
-    ctx.consensus.read_barrier().await.map_err(of_a_client)?;
+    ctx.linearize().await.map_err(of_a_client)?;
     let large = !range.range_end.is_empty();
     let (revision, ranged) = ctx.read_range(large, range).await.map_err(of_a_client)?;
     let kv = ranged.kvs.first().map(|kv| decode(&kv.0)).transpose()?;

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use tonic::Status;
 
+use super::fence::FENCED;
 use super::{Context, admission};
 use crate::apply::{Answer, Applied, Command, Proposal, Reply};
 use crate::auth::{self, Identity};
+use crate::fence;
 use crate::member::version;
 use crate::raft::{Handle, Trace};
 
@@ -24,7 +26,10 @@ impl Context {
         let identity = self.admit(&command, cost).await?;
         let node = self.extras().node.as_ref();
         let Some(node) = node.filter(|_| needs_permission(&command)) else {
-            return Ok(self.consensus.propose_traced(command, trace).await?);
+            if !fence::admits_command(&command) {
+                self.require_unfenced().await?;
+            }
+            return self.consensus.propose_traced(command, trace).await.map_err(|error| self.unserved(error));
         };
         let proposal = match identity {
             Some(identity) => Proposal::Stamped(identity, command),
@@ -74,7 +79,11 @@ impl Context {
         if needed > version::FIRST && node.cluster_version() < needed {
             self.wait_for_version(node, needed).await?;
         }
-        Ok(node.submit(proposal, trace).await?)
+        if !fence::admits(&proposal) {
+            self.require_unfenced().await?;
+        }
+        let reply = node.submit(proposal, trace).await?;
+        if matches!(reply.answer, Answer::Fenced) { Err(FENCED.into()) } else { Ok(reply) }
     }
 
     async fn wait_for_version(&self, node: &Handle, needed: u32) -> Result<(), Status> {

@@ -106,7 +106,14 @@ impl Leases {
             }
             _ => Service::Interrupted,
         };
-        periods.sample(&mut self.replica.tables.lessor.lock().expect("no holder panics"), service, Instant::now());
+        let mut lessor = self.replica.tables.lessor.lock().expect("no holder panics");
+        // Checked under the lock, so that this never restarts the clock that the fence has just stopped.
+        let service = if self.is_fenced() { Service::Interrupted } else { service };
+        periods.sample(&mut lessor, service, Instant::now());
+    }
+
+    fn is_fenced(&self) -> bool {
+        self.replica.tables.members.fence().is_set()
     }
 
     /// Whether this member has led for an election timeout, which a promotion adds to each lease, without applying an entry of its
@@ -173,7 +180,7 @@ impl Leases {
         if self.leadership.leads() && !planted::is(NamedBug::LeasesAgeUnserved) {
             self.replica.tables.lessor.lock().expect("no holder panics").renew(id, Instant::now());
         }
-        if !self.reads.lead_barrier().await {
+        if !self.reads.lead_barrier().await || self.is_fenced() {
             return None;
         }
         let renewed = self.replica.tables.lessor.lock().expect("no holder panics").renew(id, Instant::now());
@@ -202,7 +209,7 @@ impl Leases {
 
     /// A lease's time, where this member proves that it leads.
     pub(super) async fn lease_time_as_leader(&self, id: i64) -> Option<Option<LeaseTime>> {
-        if !self.reads.lead_barrier().await {
+        if !self.reads.lead_barrier().await || self.is_fenced() {
             return None;
         }
         let lessor = self.replica.tables.lessor.lock().expect("no holder panics");

@@ -84,7 +84,7 @@ async fn decide(ctx: &Context, node: &Handle, request: &Request) -> Result<Step,
         };
         require_version(ctx).await?;
         let step = roster.step(member, seat);
-        let reply = node.submit(Proposal::Cluster(Change::step(step.clone())), &Trace::default()).await?;
+        let reply = ctx.submit(node, Proposal::Cluster(Change::step(step.clone())), &Trace::default()).await?;
         if reply.answer == Answer::Cluster(member::Answer::Accepted) {
             return Ok(step);
         }

@@ -52,7 +52,7 @@ pub(super) async fn serve(ctx: &Context, request: &pb::DowngradeRequest) -> Resu
         let node = node(ctx)?;
         require_version(ctx).await?;
         let change = Change::downgrade_to(target.map(|(major, minor)| format!("{major}.{minor}.0")));
-        let reply = node.submit(Proposal::Cluster(change), &Trace::default()).await?;
+        let reply = ctx.submit(node, Proposal::Cluster(change), &Trace::default()).await?;
         if reply.answer != Answer::Cluster(member::Answer::Accepted) {
             return Err(conflict.into());
         }
