@@ -41,7 +41,7 @@ scripts/configure-cargo.sh "$(CARGO_TARGET_DIR)"
 . scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
 endef
 
-.PHONY: help setup demo test store-demo store-test test-all conformance machines vm network ingress opensearch s3 patroni compose helm kubeadm kube-storage lint compat store build pgo dist distcheck verify fix proof fuzz
+.PHONY: help setup demo test store-demo store-test test-all conformance machines vm network ingress opensearch s3 trial patroni compose helm kubeadm kube-storage lint compat store build pgo dist distcheck verify fix proof fuzz
 
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
@@ -111,6 +111,11 @@ s3: ## a cluster loses a namespace and all servers' disks, and comes back from S
 	$(call prepare,s3,debug)
 	$(call dev_build,fairlead)
 	FAIRLEAD_BIN="$(BINARY)" cli/tests/machines/run.sh s3
+
+trial: ## `etcd trial` in real etcd clusters under load and faults, 10 minutes each; ETCD="etcd /path/to/etcd-3.6" ARGS="--only equal"
+	@$(call prepare,store-test,debug)
+	$(call dev_build,etcd)
+	scripts/trial.py "$(CARGO_TARGET_DIR)/debug/etcd" $(or $(ETCD),etcd) $(ARGS)
 
 patroni: ## Patroni and PostgreSQL elect a leader and fail over through the JSON gateway
 	@$(call prepare,build,debug)

@@ -334,6 +334,14 @@ def etcd_wal():
     yield b"\xfe".join([b"\5\x08\0\x10\0", *entries, b"\3\x08\1\x18\3"])
 
 
+def etcd_peer():
+    head = b"\x10\1\x18\2\x20\2"
+    entry = field(7, b"\x08\1\x10\2\x18\1" + field(4, b"\x18\1"))
+    snapshot = field(9, field(1, b"{}") + field(2, field(1, b"\x08\2\x10\1") + b"\x10\x09\x18\2"))
+    bodies = b"\x08\3" + head + entry, b"\x08\7" + head + snapshot, b"\x08\x08" + head + field(12, b"a"), b"\x08\5" + head
+    yield b"".join(struct.pack(">Q", len(body)) + body for body in bodies)
+
+
 def connection():
     headers = b"\x83\x86\x84\x41" + sized(b"/a.sock", 1)
     frames = ((4, 0, 0, b""), (1, 4, 1, headers), (0, 1, 1, b"\0" + sized(field(1, b"a"))), (6, 0, 0, bytes(8)))

@@ -96,6 +96,8 @@ pub enum NamedBug {
     TimeOrdersFiles,
     /// copy-continues-timeline: a leader continues a timeline without asking whether its writer is alive.
     CopyContinuesTimeline,
+    /// version-not-counted: a put of an existing key leaves its version as it was.
+    VersionNotCounted,
 }
 
 impl NamedBug {
@@ -129,6 +131,7 @@ impl NamedBug {
         ("archive-trusts-itself", NamedBug::ArchiveTrustsItself),
         ("time-orders-files", NamedBug::TimeOrdersFiles),
         ("copy-continues-timeline", NamedBug::CopyContinuesTimeline),
+        ("version-not-counted", NamedBug::VersionNotCounted),
     ];
 }
 

@@ -3,7 +3,7 @@
 use std::fmt::{self, Write};
 
 /// A text in which nothing is markup, in an element or in a quoted attribute.
-pub(crate) struct Escaped<'t>(pub(crate) &'t str);
+pub struct Escaped<'t>(pub &'t str);
 
 impl fmt::Display for Escaped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -92,8 +92,9 @@ impl Group<'_> {
     /// Writes a put of a key that was `prior`.
     pub(crate) fn write_put(&mut self, key: &Bytes, value: &[u8], lease: i64, prior: Prior) {
         let at = self.next_revision();
+        let step = i64::from(!crate::planted::is(crate::planted::NamedBug::VersionNotCounted));
         let (last, created, version) = match &prior {
-            Prior::Live(head, _) => (Some((head.revision, head.earlier)), head.create_revision, head.version + 1),
+            Prior::Live(head, _) => (Some((head.revision, head.earlier)), head.create_revision, head.version + step),
             Prior::Dead(grave) => (self.readable(*grave).map(|grave| (grave.revision, grave.earlier)), at.main, 1),
         };
         let previous = last.map(|(revision, _)| revision);

@@ -34,7 +34,7 @@ pub(super) fn word(verdict: Verdict) -> (&'static str, &'static str) {
 }
 
 /// A whole document around a body.
-pub(super) fn document(title: &str, body: &str) -> String {
+pub fn document(title: &str, body: &str) -> String {
     format!(
         "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\"/>\n\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\"/>\n\

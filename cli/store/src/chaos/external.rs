@@ -19,7 +19,7 @@ use super::{INTERRUPTED, status, time};
 
 const FAULT_FILE_BYTES_MAX: u64 = 64 << 10;
 /// Signals within this time of the first count as one: `timeout` signals both its child and the process group.
-const SAME_SIGNAL_WITHIN: Duration = Duration::from_secs(1);
+pub(crate) const SAME_SIGNAL_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
 #[group(id = "external-options")]
@@ -106,7 +106,7 @@ pub fn run(
 }
 
 /// SIGINT, SIGTERM, SIGQUIT and, unless `nohup` has set it to be ignored, SIGHUP.
-fn signals() -> io::Result<Vec<Signal>> {
+pub(crate) fn signals() -> io::Result<Vec<Signal>> {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
     let hangup = ignored.is_none_or(|mask| mask & 1 == 0).then(SignalKind::hangup);

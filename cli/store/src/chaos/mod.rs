@@ -148,7 +148,7 @@ pub fn worse(a: u8, b: u8) -> u8 {
     if rank(b) > rank(a) { b } else { a }
 }
 
-fn time(text: &str) -> Result<Duration, String> {
+pub(crate) fn time(text: &str) -> Result<Duration, String> {
     let split = text.len() - text.chars().last().map_or(0, char::len_utf8);
     let seconds = match &text[split..] {
         "s" => 1,

@@ -9,6 +9,7 @@ mod pod;
 pub mod process;
 mod snapshot;
 pub mod store;
+mod trial;
 pub mod version;
 
 use std::process::ExitCode;
@@ -27,6 +28,8 @@ pub enum Tool {
     Doctor(doctor::Args),
     /// Save, verify or restore a snapshot.
     Snapshot(snapshot::Snapshot),
+    /// Join a running etcd as a learner, apply its log, and compare the result with every member.
+    Trial(Box<trial::Args>),
 }
 
 impl Tool {
@@ -37,6 +40,7 @@ impl Tool {
             Tool::Member(args) => member::run(args),
             Tool::Doctor(args) => doctor::run(args),
             Tool::Snapshot(args) => snapshot::run(args),
+            Tool::Trial(args) => trial::run(args),
         }
     }
 }

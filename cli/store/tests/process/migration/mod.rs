@@ -11,6 +11,7 @@ mod rolling;
 mod served;
 mod snapshots;
 mod timelines;
+mod trial;
 
 crate::flags::scenarios! {
     archive::backups_only => "archive-to archive-interval archive-retention";

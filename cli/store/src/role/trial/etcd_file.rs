@@ -1,0 +1,177 @@
+//! Finds the settings of etcd that Fairlead rejects or ignores, by reading etcd's file as a member would.
+//!
+//! The file is a config file, an environment file of systemd, or a static pod. A member stops at its first error, so the
+//! setting that an error names is left out, and the rest is read again.
+
+use std::io::Read as _;
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+use fairlead_yaml::Value;
+
+use crate::etcd_flags::{self, Error, Notice, Request};
+
+const FILE_BYTES_MAX: u64 = 256 << 10;
+const ERRORS_MAX: usize = 32;
+
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    pub(super) rejected: Vec<String>,
+    pub(super) notes: Vec<String>,
+}
+
+impl Findings {
+    pub(super) fn unchecked() -> Findings {
+        Findings {
+            rejected: Vec::new(),
+            notes: vec!["etcd's settings were not checked; name their file in --etcd-config".to_owned()],
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Form {
+    Flags,
+    Variables,
+    Yaml,
+}
+
+/// A setting's name as in a flag, and its arguments, its value or its lines.
+type Setting = (String, Vec<String>);
+
+pub(super) fn check(path: &Path) -> anyhow::Result<Findings> {
+    let read = || {
+        let mut text = String::new();
+        std::fs::File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_string(&mut text)?;
+        ensure!(text.len() as u64 <= FILE_BYTES_MAX, "the file is larger than {FILE_BYTES_MAX} bytes");
+        check_text(&text)
+    };
+    read().with_context(|| format!("--etcd-config {}", path.display()))
+}
+
+fn check_text(text: &str) -> anyhow::Result<Findings> {
+    let (form, mut settings) = split(text)?;
+    let mut findings = Findings::default();
+    while findings.rejected.len() < ERRORS_MAX {
+        let invalid = match parse(form, &settings) {
+            Ok(Request::Serve(serve)) => {
+                findings.notes.extend(serve.notices.iter().filter_map(ignored));
+                return Ok(findings);
+            }
+            Ok(_) => anyhow::bail!("its flags start no member"),
+            Err(Error::Usage(invalid) | Error::Setting(invalid)) => invalid,
+        };
+        let what = invalid.what.trim_start_matches("etcd's file: ");
+        findings
+            .rejected
+            .push(format!("Fairlead rejects a setting of etcd: {what} ({}); try {}", invalid.why, invalid.remedy));
+        let words = what.to_ascii_lowercase().replace('_', "-");
+        let named = settings.iter().enumerate().filter(|(_, (name, _))| words.contains(name));
+        let Some((at, _)) = named.max_by_key(|(_, (name, _))| name.len()) else { break };
+        settings.remove(at);
+    }
+    findings.notes.push("further settings of etcd may be rejected once these are changed".to_owned());
+    Ok(findings)
+}
+
+fn ignored(notice: &Notice) -> Option<String> {
+    match notice {
+        Notice::WithoutEffect { spelt, reason, .. } => Some(format!("Fairlead ignores {spelt}: {reason}")),
+        Notice::UnknownKey { key: name, .. } | Notice::UnknownVariable { variable: name, .. } => {
+            Some(format!("Fairlead does not know {name:?}, and ignores it"))
+        }
+        _ => None,
+    }
+}
+
+fn parse(form: Form, settings: &[Setting]) -> Result<Request, Error> {
+    let parts = || settings.iter().flat_map(|(_, parts)| parts);
+    let variable = |(name, value): &Setting| {
+        (format!("ETCD_{}", name.to_uppercase().replace('-', "_")).into(), value.concat().into())
+    };
+    match form {
+        Form::Flags => etcd_flags::parse(parts().map(Into::into), [], |path| std::fs::read(path)),
+        Form::Variables => etcd_flags::parse([], settings.iter().map(variable), |path| std::fs::read(path)),
+        Form::Yaml => {
+            let text: String = parts().map(|line| format!("{line}\n")).collect();
+            etcd_flags::parse(["--config-file=etcd's file".into()], [], |_| Ok(text.clone().into_bytes()))
+        }
+    }
+}
+
+fn split(text: &str) -> anyhow::Result<(Form, Vec<Setting>)> {
+    let lines = || text.lines().filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#'));
+    let variable = |line: &str| {
+        let (name, value) = line.trim().trim_start_matches("export ").strip_prefix("ETCD_")?.split_once('=')?;
+        Some((name.to_ascii_lowercase().replace('_', "-"), vec![value.trim_matches(['"', '\'']).to_owned()]))
+    };
+    let variables: Vec<Setting> = lines().filter_map(variable).collect();
+    if !variables.is_empty() || lines().next().is_none() {
+        return Ok((Form::Variables, variables));
+    }
+    let document = fairlead_yaml::parse_strings(text.as_bytes())?;
+    ensure!(matches!(document, Value::Map(_)), "it is neither a YAML mapping nor a list of ETCD_* variables");
+    if field(&document, "apiVersion").is_none() {
+        let name = |line: &str| {
+            line.split_once(':').filter(|_| line.starts_with(char::is_alphabetic)).map(|it| it.0.to_lowercase())
+        };
+        return Ok((Form::Yaml, group(lines(), name)));
+    }
+    let words = |container| {
+        ["command", "args"].into_iter().flat_map(move |name| items(field(container, name))).filter_map(Value::as_str)
+    };
+    let mut containers = items(field(&document, "spec").and_then(|spec| field(spec, "containers"))).iter();
+    let etcd = containers
+        .find(|container| words(container).next().is_some_and(|program| Path::new(program).ends_with("etcd")));
+    let name = |word: &str| {
+        word.strip_prefix('-').and_then(|flag| flag.trim_start_matches('-').split('=').next()).map(str::to_owned)
+    };
+    Ok((Form::Flags, group(words(etcd.context("it is no pod with a container whose command is etcd")?).skip(1), name)))
+}
+
+/// Starts a setting at each part that has a name. Parts before the first get a name that no error contains.
+fn group<'a>(parts: impl Iterator<Item = &'a str>, name: impl Fn(&str) -> Option<String>) -> Vec<Setting> {
+    let mut settings: Vec<Setting> = Vec::new();
+    for part in parts {
+        match (name(part), settings.last_mut()) {
+            (None, Some((_, parts))) => parts.push(part.to_owned()),
+            (name, _) => settings.push((name.unwrap_or_else(|| "\0".to_owned()), vec![part.to_owned()])),
+        }
+    }
+    settings
+}
+
+fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
+    let Value::Map(entries) = value else { return None };
+    entries.iter().find(|(key, _)| key == name).map(|(_, value)| value)
+}
+
+fn items(value: Option<&Value>) -> &[Value] {
+    if let Some(Value::List(items)) = value { items } else { &[] }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_rejected_and_ignored_setting_is_named_in_each_form() {
+        let pod = "apiVersion: v1\nspec:\n  containers:\n  - command: [etcd, --snapshot-count, many, --name=a, --metrics=all,\n      \
+                   --backend-batch-limit=5]\n";
+        let variables =
+            "# comment\nETCD_SNAPSHOT_COUNT=\"many\"\nETCD_NAME=a\nETCD_METRICS=all\nETCD_BACKEND_BATCH_LIMIT=5\n";
+        for text in [pod, variables, "---\nsnapshot-count: many\nname: a\nmetrics:\n  all\nbackend-batch-limit: 5\n"] {
+            let Findings { rejected, notes } = check_text(text).unwrap();
+            let has =
+                |lines: &[String], name| lines.iter().any(|it| it.to_lowercase().replace('_', "-").contains(name));
+            assert!(
+                rejected.len() == 2 && has(&rejected, "snapshot-count") && has(&rejected, "metrics"),
+                "{rejected:?}"
+            );
+            assert!(notes.len() == 1 && has(&notes, "backend-batch-limit"), "{notes:?}");
+        }
+        assert_eq!(check_text("name: a\n").unwrap().rejected, [""; 0]);
+        check_text("apiVersion: v1\nkind: Service\n").unwrap_err();
+        check_text("[Service]\nExecStart=etcd\n").unwrap_err();
+    }
+}

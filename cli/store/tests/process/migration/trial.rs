@@ -1,0 +1,112 @@
+//! `trial` in a cluster of real etcd. `make trial` has the long runs, with TLS, load and faults.
+
+use std::process::Stdio;
+
+use fairlead_etcd_client::kv;
+use rustix::process::Signal;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
+use tokio::process::{Child, ChildStdout, Command};
+
+use super::harness::{Server, enable_auth, populate, real_etcd};
+use crate::node::PATIENCE;
+
+struct Trial {
+    process: Child,
+    output: BufReader<ChildStdout>,
+    text: String,
+}
+
+impl Trial {
+    /// Runs in the directory and on the peer port of `place`, which is not started.
+    fn start(member: &Server, place: &Server, flags: &str, bug: Option<&str>) -> Trial {
+        let mut command = Command::new(crate::PROGRAM);
+        command.args(["trial", "--endpoints", &member.url(), "--initial-advertise-peer-urls", &place.peer_url()]);
+        command.args(["--user=root:root-password", "--out=.", "--interval=1s"]).args(flags.split_whitespace());
+        command.current_dir(place.path("")).envs(bug.map(|bug| ("FAIRLEAD_PLANTED", bug))).kill_on_drop(true);
+        let mut process = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        Trial { output: BufReader::new(process.stdout.take().unwrap()), process, text: String::new() }
+    }
+
+    async fn shown(&mut self, text: &str) {
+        while !self.text.contains(text) {
+            let read = tokio::time::timeout(PATIENCE, self.output.read_line(&mut self.text)).await;
+            assert!(matches!(read, Ok(Ok(1..))), "{text:?} is not in:\n{}", self.text);
+        }
+    }
+
+    async fn ends(mut self, status: i32, expected: &str) -> String {
+        let ended = tokio::time::timeout(PATIENCE, self.output.read_to_string(&mut self.text)).await;
+        assert!(matches!(ended, Ok(Ok(_))), "{}", self.text);
+        let output = self.process.wait_with_output().await.unwrap();
+        let text = self.text + &String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.code() == Some(status) && text.contains(expected), "{}: {text}", output.status);
+        text
+    }
+}
+
+#[tokio::test]
+async fn trial_resumes_passes_finds_a_planted_bug_and_always_removes_its_member() {
+    let Some(etcd) = real_etcd() else { return };
+    let (mut members, place) = (Server::cluster(3), Server::alone());
+    members.iter_mut().for_each(|member| member.spawn(&etcd));
+    for member in &mut members {
+        member.ready().await;
+    }
+    enable_auth(&members[0].client()).await;
+    let (root, trial) = (members[0].login("root"), |flags, bug| Trial::start(&members[0], &place, flags, bug));
+    populate(&root, "/before", true).await;
+    let listed = async || root.member_list(true).await.unwrap().members;
+    let before = listed().await;
+
+    let declined = trial("", None).ends(4, "nothing was changed").await;
+    assert!(declined.contains("member remove") && !declined.contains("root-password"), "{declined}");
+    root.put(kv::put("rke2/apiaddresses", "")).await.unwrap();
+    trial("--yes", None).ends(4, "rke2, which promotes every learner").await;
+    root.delete_range(kv::delete("rke2/apiaddresses")).await.unwrap();
+    assert_eq!(listed().await, before);
+
+    let mut killed = trial("--yes", None);
+    killed.shown("equal on 3 members").await;
+    killed.process.kill().await.unwrap();
+    let learner = listed().await.into_iter().find(|member| member.is_learner).unwrap();
+    assert!(learner.client_ur_ls.is_empty());
+    Trial::start(&members[0], &Server::alone(), "--yes", None).ends(4, "the learner's seat is taken").await;
+    populate(&root, "/meanwhile", true).await;
+    let revision = async || root.range(kv::key("k")).await.unwrap().header.unwrap().revision;
+    let last = revision().await;
+    trial("--for=1s", None).ends(0, "2 leases, 2 users, 2 roles").await;
+    assert_eq!((listed().await, revision().await), (before.clone(), last));
+
+    // The first overwritten key that the compaction has left.
+    let different = trial("--yes", Some("version-not-counted")).ends(1, "etcd's members agree among themselves").await;
+    assert!(
+        different.contains("key \"/before/many/") && different.contains("its version is 1 in Fairlead"),
+        "{different}"
+    );
+    assert!(!different.contains("vvvv"), "{different}");
+
+    let mut promoted = trial("--yes", None);
+    promoted.shown("equal on 3 members").await;
+    let learner = listed().await.into_iter().find(|member| member.is_learner).unwrap();
+    // Only the leader takes the request with this user's token.
+    let mut promotions = Vec::new();
+    for member in &members {
+        promotions.push(member.login("root").member_promote(learner.id).await);
+    }
+    assert!(promotions.iter().any(Result::is_ok), "{promotions:?}");
+    promoted.ends(3, "promoted the trial's member").await;
+    assert_eq!((listed().await, place.path("trial.etcd").read_dir().unwrap().count()), (before, 0));
+
+    members[2].stop(Signal::KILL).await;
+    Trial::start(&members[0], &place, "--yes", None).ends(4, "not healthy").await;
+}
+
+#[tokio::test]
+async fn trial_refuses_a_single_member_and_etcds_own_directory() {
+    let Some(etcd) = real_etcd() else { return };
+    let (mut member, place) = (Server::alone(), Server::alone());
+    member.start(&etcd).await;
+    Trial::start(&member, &place, "--yes", None).ends(4, "needs 3 voters").await;
+    let flags = format!("--yes --data-dir={}", member.path("data").display());
+    Trial::start(&member, &place, &flags, None).ends(4, "contains \"member\"").await;
+}
