@@ -91,6 +91,11 @@ impl Backend {
         Ok(version)
     }
 
+    /// The id of the commit that it was opened at.
+    pub(super) fn transaction(&self) -> u64 {
+        self.database.transaction()
+    }
+
     /// The size of all pages.
     pub(super) fn size(&self) -> u64 {
         self.database.size()

@@ -52,31 +52,28 @@ pub(crate) async fn import_data_dir(config: &Config, engine: &OpenEngine) -> Res
 
 fn import(layout: &Layout, config: &Config, engine: OpenEngine) -> Result<(), Error> {
     let _against_other_imports = lock(&layout.root)?;
-    let ahead = match layout.pending() {
+    match layout.pending() {
         None => return Ok(()),
-        Some(Pending::Renames) => {
-            tracing::info!(target: "migration", "finishing an interrupted import");
-            Ahead::take(&layout.root).ok().flatten()
-        }
+        Some(Pending::Renames) => tracing::info!(target: "migration", "finishing an interrupted import"),
         Some(Pending::Import) => {
             let _against_etcd = lock(&layout.member.join("snap/db"))?;
             let (wal_dir, newest) = find_wal(layout)?;
             check_unlocked(&newest)?;
             layout.prepare()?;
             tracing::info!(target: "migration", data_dir = %layout.root.display(), "importing etcd's data directory");
-            let committed = stage(layout, &wal_dir, config, engine).and_then(|ahead| {
+            let committed = stage(layout, &wal_dir, config, engine).and_then(|()| {
                 fail::fail_point!("import::staged");
-                layout.commit().map(|()| ahead)
+                layout.commit()
             });
             committed.map_err(|error| {
                 // The next attempt removes what is left.
                 layout.discard().ok();
                 Error::Invalid(format!("{error}; etcd's files are unchanged"))
-            })?
+            })?;
         }
-    };
+    }
     fail::fail_point!("import::committed");
-    ahead.into_iter().for_each(Ahead::remove);
+    Ahead::remove_if_unused(&layout.root);
     fail::fail_point!("import::cleaned");
     layout.finish()?;
     tracing::info!(target: "migration", original = %layout.original.display(), "imported etcd's data directory");
@@ -121,20 +118,20 @@ pub(super) struct Converted {
     pub(super) engine: Arc<dyn Engine>,
 }
 
-/// Builds a complete member directory beside etcd's. Returns the state that was converted ahead, if it was used.
-fn stage(layout: &Layout, wal_dir: &Path, config: &Config, engine: OpenEngine) -> Result<Option<Ahead>, Error> {
+/// Builds a complete member directory beside etcd's.
+fn stage(layout: &Layout, wal_dir: &Path, config: &Config, engine: OpenEngine) -> Result<(), Error> {
     let unused = |reason: Error| {
         tracing::warn!(target: "migration", %reason, "cannot use the state that was converted ahead; importing in full");
     };
     if let Some(ahead) = Ahead::take(&layout.root).map_err(unused).ok().flatten() {
         let adopted = adopt(&ahead, layout, wal_dir, config, Arc::clone(&engine));
         if adopted.and_then(|converted| complete(converted, layout, config)).map_err(unused).is_ok() {
-            return Ok(Some(ahead));
+            return Ok(());
         }
         ahead.remove();
         layout.prepare()?;
     }
-    complete(convert(layout, wal_dir, config, engine)?, layout, config).map(|()| None)
+    complete(convert(layout, wal_dir, config, engine)?, layout, config)
 }
 
 fn convert(layout: &Layout, wal_dir: &Path, config: &Config, engine: OpenEngine) -> Result<Converted, Error> {

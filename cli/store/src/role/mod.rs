@@ -30,6 +30,8 @@ pub enum Tool {
     Snapshot(snapshot::Snapshot),
     /// Join a running etcd as a learner, apply its log, and compare the result with every member.
     Trial(Box<trial::Args>),
+    /// Convert the data directory of a running etcd member, so that the move pauses writes only for seconds.
+    ImportAhead(store::import_ahead::Args),
 }
 
 impl Tool {
@@ -41,6 +43,7 @@ impl Tool {
             Tool::Doctor(args) => doctor::run(args),
             Tool::Snapshot(args) => snapshot::run(args),
             Tool::Trial(args) => trial::run(args),
+            Tool::ImportAhead(args) => store::import_ahead::run(args),
         }
     }
 }

@@ -10,6 +10,7 @@
 
 pub(super) mod allocator;
 mod bootstrap;
+pub(super) mod import_ahead;
 mod memory_lock;
 
 use std::ffi::OsString;

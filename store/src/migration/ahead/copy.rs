@@ -25,6 +25,8 @@ const REST_BYTES_MAX: usize = 256 << 20;
 const SYNC_BYTES: u64 = 4 << 20;
 /// How long one read may be interrupted again and again, or wait for a compaction.
 const STALL_MAX: Duration = Duration::from_secs(120);
+/// A compaction that commits nothing for this long is not waited for: etcd is stopped, or commits rarely.
+const COMPACTION_STILL: Duration = Duration::from_secs(2);
 
 type Rows = Vec<(Bytes, Bytes)>;
 
@@ -49,33 +51,48 @@ struct Piece {
     rest: Option<Vec<(Bytes, Rows)>>,
 }
 
+/// The database when a piece is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Moment {
+    transaction: u64,
+    compacted: i64,
+    is_compacting: bool,
+}
+
+impl Moment {
+    fn of(backend: &Backend) -> Moment {
+        let Backend { compact_revision: compacted, is_compacting, .. } = *backend;
+        Moment { transaction: backend.transaction(), compacted, is_compacting }
+    }
+
+    /// Whether etcd may have removed rows of `revision` or later ones since `earlier`.
+    fn may_lack(self, revision: i64, earlier: Moment) -> bool {
+        let has_compacted = self.compacted != earlier.compacted || (earlier.is_compacting && self != earlier);
+        has_compacted && self.compacted >= revision
+    }
+}
+
 #[derive(Default)]
 struct Cursor {
     /// The last key that has been copied.
     after: Bytes,
-    /// The compact revision at the first piece.
-    compacted: Option<i64>,
+    first: Option<Moment>,
     piece_bytes: usize,
 }
 
 impl Cursor {
-    /// `None` while a compaction removes rows and nothing has been copied.
-    fn read(&self, backend: &mut Backend) -> Result<Option<Piece>, Error> {
+    fn read(&self, backend: &mut Backend) -> Result<Piece, Error> {
         // A compaction could remove a delete that is still to be copied, whose put has been copied.
         let copied = buckets::parse_revision_key(&self.after).map_or(0, |(revision, _)| revision.main);
-        match self.compacted {
-            None if backend.is_compacting => return Ok(None),
-            Some(before) if backend.compact_revision != before && backend.compact_revision >= copied => {
-                return Err(Error::Invalid("etcd has compacted revisions that were not yet copied".to_owned()));
-            }
-            _ => {}
+        if self.first.is_some_and(|first| Moment::of(backend).may_lack(copied, first)) {
+            return Err(Error::Invalid("etcd has compacted revisions that were not yet copied".to_owned()));
         }
         let (mut versions, mut bytes) = (Vec::new(), 0);
         for row in backend.versions_from(&self.after)? {
             let (key, value) = row?;
             if key > self.after {
                 if bytes > self.piece_bytes {
-                    return Ok(Some(Piece { versions, rest: None }));
+                    return Ok(Piece { versions, rest: None });
                 }
                 bytes += key.len() + value.len();
                 versions.push((key, value));
@@ -92,21 +109,27 @@ impl Cursor {
             })?;
             rest.push((bucket.name, rows));
         }
-        Ok(Some(Piece { versions, rest: Some(rest) }))
+        Ok(Piece { versions, rest: Some(rest) })
     }
 
     fn next(&mut self, path: &Path, check: &Check) -> Result<Piece, Error> {
-        let began = Instant::now();
+        let (began, mut waiting) = (Instant::now(), None::<(Moment, Instant)>);
         while began.elapsed() < STALL_MAX {
             check()?;
-            match between_commits(path, |backend| Ok((self.read(backend)?, backend.compact_revision)))? {
-                Some((Some(piece), compacted)) => {
-                    self.compacted.get_or_insert(compacted);
+            let since = |now| waiting.filter(|(seen, _)| *seen == now).map_or_else(Instant::now, |(_, since)| since);
+            match between_commits(path, |backend| Ok((self.read(backend)?, Moment::of(backend))))? {
+                Some((_, now))
+                    if self.first.is_none() && now.is_compacting && since(now).elapsed() < COMPACTION_STILL =>
+                {
+                    waiting = Some((now, since(now)));
+                    std::thread::sleep(Duration::from_millis(50));
+                }
+                Some((piece, now)) => {
+                    self.first.get_or_insert(now);
                     self.after = piece.versions.last().map_or(&self.after, |(key, _)| key).clone();
                     self.piece_bytes = (2 * self.piece_bytes).clamp(4096, PIECE_BYTES_MAX);
                     return Ok(piece);
                 }
-                Some((None, _)) => std::thread::sleep(Duration::from_millis(50)),
                 None => self.piece_bytes /= 2,
             }
         }
@@ -171,13 +194,17 @@ mod tests {
     fn copy_goes_on_only_after_a_compaction_of_what_it_has_copied() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("db");
-        let read = |cursor: &Cursor| cursor.read(&mut Backend::open(&path).unwrap());
-        write(&path, 5, 9);
-        assert!(read(&Cursor::default()).unwrap().is_none());
-        let cursor = Cursor { after: key(500).into(), compacted: Some(5), piece_bytes: 0 };
-        assert_eq!(read(&cursor).unwrap().unwrap().versions[0].0, key(501));
+        let read = |compacted, is_compacting, transaction| {
+            let first = Some(Moment { transaction, compacted, is_compacting });
+            let piece =
+                Cursor { after: key(500).into(), first, piece_bytes: 0 }.read(&mut Backend::open(&path).unwrap());
+            piece.ok().map(|piece| assert_eq!(piece.versions[0].0, key(501))).is_some()
+        };
+        write(&path, 5, 499);
+        assert!(read(5, false, 0) && read(499, true, 0));
         write(&path, 5, 500);
-        assert!(read(&cursor).is_err());
+        assert!(!read(5, false, 0) && !read(500, true, 0));
+        assert!(read(500, true, 1), "nothing has been committed since");
     }
 
     #[test]

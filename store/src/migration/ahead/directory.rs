@@ -35,6 +35,11 @@ impl Ahead {
         Ok(ahead)
     }
 
+    /// After an import: removes the directory, unless the command still runs, which then does so itself.
+    pub(in crate::migration) fn remove_if_unused(data_dir: &Path) {
+        Ahead::try_lock(&data_dir.join(NAME)).into_iter().flatten().for_each(Ahead::remove);
+    }
+
     /// For a start: asks the command to exit, and waits for that. `None` if `data_dir` has no such directory.
     pub(in crate::migration) fn take(data_dir: &Path) -> Result<Option<Ahead>, Error> {
         let (path, began) = (data_dir.join(NAME), Instant::now());

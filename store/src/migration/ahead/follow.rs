@@ -136,13 +136,16 @@ struct Follower {
 impl Follower {
     /// Returns the last failure.
     fn run(&self) -> Error {
-        let (supervisor, mut failures) = (&self.supervisor, 0);
+        let (supervisor, mut failures) = (&self.supervisor, 0u32);
         let mut resumed = Replica::open(&supervisor.ahead.state()).ok();
         loop {
-            let began = Instant::now();
             let error = match resumed.take().map_or_else(|| self.convert(), Ok) {
                 Ok(mut replica) => {
+                    let began = Instant::now();
                     let Err(error) = self.follow(&mut replica);
+                    if began.elapsed() > STABLE {
+                        failures = 0;
+                    }
                     if supervisor.end.get().is_some() {
                         // Otherwise a start replays more.
                         replica.flush().ok();
@@ -154,7 +157,7 @@ impl Follower {
             };
             // A start must not find a state that has failed a check.
             let cleared = supervisor.ahead.clear();
-            failures = if began.elapsed() > STABLE { 1 } else { failures + 1 };
+            failures += 1;
             if supervisor.end.get().is_some() || failures == FAILURES_MAX || cleared.is_err() {
                 return cleared.err().unwrap_or(error);
             }

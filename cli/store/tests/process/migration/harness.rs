@@ -99,9 +99,14 @@ impl Server {
         String::from_utf8_lossy(&fs::read(self.path("log")).unwrap()).into_owned()
     }
 
-    fn command(&self, target: &Target) -> Command {
-        let (mut command, url, peer) = (Command::new(target.program()), self.url(), self.peer_url());
-        command.args(matches!(target, Target::Fairlead(_)).then_some("store")).args(self.flags.split_whitespace());
+    pub(super) fn command(&self, target: &Target) -> Command {
+        self.command_as(target.program(), matches!(target, Target::Fairlead(_)).then_some("store"))
+    }
+
+    /// `program` with this member's flags.
+    pub(super) fn command_as(&self, program: &Path, subcommand: Option<&str>) -> Command {
+        let (mut command, url, peer) = (Command::new(program), self.url(), self.peer_url());
+        command.args(subcommand).args(self.flags.split_whitespace());
         command.args(["--listen-client-urls", &url, "--advertise-client-urls", &url, "--listen-peer-urls", &peer]);
         command.arg("--bcrypt-cost=4").args(self.timing);
         command.current_dir(self.directory.path()).kill_on_drop(true);

@@ -1,5 +1,6 @@
 //! Moving from etcd and back, and scheduled backups. etcd is the one in `FAIRLEAD_ETCD_BIN`, or else on the `PATH`.
 
+mod ahead;
 mod archive;
 mod backups;
 mod config_file;

@@ -16,7 +16,11 @@ use crate::node::eventually;
 
 const ACCEPTED: &str = "established TCP streaming connection with remote peer";
 
-async fn assert_has_all(server: &Server, acknowledged: &Acknowledged) {
+pub(super) fn assert_no_snapshot(server: &Server) {
+    assert!(!server.log().contains("receiving a snapshot"), "{} has not caught up from the log", server.name);
+}
+
+pub(super) async fn assert_has_all(server: &Server, acknowledged: &Acknowledged) {
     // Taken before the read, since the writers go on.
     let acknowledged = acknowledged.lock().unwrap().clone();
     let found = server.client().range(kv::prefix("/load/")).await.unwrap().kvs;
@@ -49,17 +53,26 @@ async fn members_move_one_at_a_time_and_back_by_snapshot_without_losing_a_write(
 
     for moved in 0..3 {
         servers[moved].stop(Signal::TERM).await;
+        // Only the move itself then keeps the log for the first member.
+        let flags = format!("{} --snapshot-catchup-entries=1", servers[moved].flags);
+        let flags = std::mem::replace(&mut servers[moved].flags, flags);
         servers[moved].spawn(&fairlead());
+        servers[moved].flags = flags;
         assert!(eventually(async || servers[moved].log().contains("imported etcd's data directory")).await);
         if moved == 0 {
             writes_go_on(&servers[1..], &mut writers, 1).await;
-            tokio::time::sleep(Duration::from_millis(500)).await;
+            let count = acknowledged.lock().unwrap().len();
+            assert!(eventually(async || acknowledged.lock().unwrap().len() >= count + 400).await);
             assert!(!servers[0].log().contains(crate::node::READY) && !servers[0].log().contains(ACCEPTED));
             continue;
         }
         for server in &mut servers[..=moved] {
             server.ready().await;
             assert!(eventually(async || server.log().contains(ACCEPTED)).await);
+            // The log is no longer kept for the last member once it has started.
+            if moved == 1 {
+                assert_no_snapshot(server);
+            }
         }
         if moved == 1 {
             let client = servers[2].client();

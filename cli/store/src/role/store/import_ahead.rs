@@ -1,0 +1,63 @@
+//! `import-ahead`: converts the data directory of a running etcd member, so that the first start on it is short.
+//!
+//! Exit status: 0 after a signal or when a member starts on the directory, 2 for a wrong command line, 1 otherwise.
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+
+use super::{SHUTDOWN_MAX, offer_failpoints};
+use crate::etcd_flags::{self, LogFormat, LogLevel, LogOutput, Logging, Request, Serve};
+use crate::role::process::{complain, print, raise_open_files_limit};
+use crate::shutdown::{Ending, Shutdown};
+use crate::telemetry;
+
+/// Arguments of `import-ahead`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Run it as etcd's user beside each member, and wait for \"ready for the switch\". It only reads \
+    etcd's files, and writes to member.ahead in the data directory. It exits when the store starts on that directory."
+)]
+pub struct Args {
+    /// The flags that etcd has, or its --config-file. The directories and --election-timeout must be those of the later start.
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "ETCD_FLAGS")]
+    flags: Vec<OsString>,
+}
+
+pub(crate) fn run(args: &Args) -> ExitCode {
+    match etcd_flags::parse(args.flags.clone(), std::env::vars_os(), |path| std::fs::read(path)) {
+        Ok(Request::Help) => print(&etcd_flags::usage()),
+        Ok(Request::Version) => print(&etcd_flags::version()),
+        Ok(Request::Serve(serve)) => match convert(&serve) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error) => {
+                complain(format_args!("{error:#}"));
+                ExitCode::FAILURE
+            }
+        },
+        Err(error) => {
+            complain(&error);
+            ExitCode::from(error.exit_status())
+        }
+    }
+}
+
+fn convert(serve: &Serve) -> anyhow::Result<()> {
+    // Not as the flags say: etcd writes and rotates that file.
+    telemetry::start(&Logging { level: LogLevel::Info, format: LogFormat::Console, outputs: vec![LogOutput::Stderr] })?;
+    telemetry::abort_on_panic(|| false);
+    if let Err(error) = raise_open_files_limit() {
+        tracing::warn!(error = &error as &dyn std::error::Error, "cannot raise the limit on open files");
+    }
+    if serve.options.cluster.initial_corrupt_check {
+        tracing::warn!(
+            "the initial corruption check reads the whole store before a member serves; for a short pause, turn it off for the first start"
+        );
+    }
+    offer_failpoints()?;
+    let shutdown = Shutdown::listen_with(SHUTDOWN_MAX, Ending::Success).context("cannot listen for signals")?;
+    let result = fairlead_store::migration::import_ahead(&serve.config, &shutdown.token());
+    telemetry::flush();
+    Ok(result?)
+}
