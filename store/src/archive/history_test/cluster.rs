@@ -55,6 +55,10 @@ pub(super) struct State {
     pub(super) term: u64,
     pub(super) leader: Option<usize>,
     archived: u64,
+    /// The first entry that the archiver holds.
+    kept: u64,
+    /// If set, the first entry that the log has. Each new entry then purges all that the archiver does not hold.
+    purged: Option<u64>,
     /// The true time at which the store reached each revision.
     pub(super) revisions: Vec<(Time, i64)>,
 }
@@ -67,7 +71,13 @@ impl State {
         }
         let (mvcc, applier) = offline_applier(&engine).unwrap();
         let (log, lineage, revisions) = (Vec::new(), BytesMut::new(), vec![(Time(0), mvcc.revision())]);
-        State { epoch, restored, engine, mvcc, applier, log, lineage, term: 0, leader: None, archived: 0, revisions }
+        let (term, leader, archived, kept, purged) = Default::default();
+        State { epoch, restored, engine, mvcc, applier, log, lineage, term, leader, archived, kept, purged, revisions }
+    }
+
+    /// Purges the whole log, held or not, and returns its end.
+    pub(super) fn overflow(&mut self) -> u64 {
+        *self.purged.insert(self.log.len() as u64)
     }
 
     /// What a copy of the disks has.
@@ -91,6 +101,7 @@ impl State {
     fn append(&mut self, payload: Bytes) -> Option<Answer> {
         let id = LogId { term: self.term, index: self.log.len() as u64 };
         self.log.push(Entry { id, payload: payload.clone() });
+        self.purged = self.purged.map(|purged| if self.kept >= purged { self.kept } else { id.index + 1 });
         let mut applying = self.applier.begin();
         let replies =
             (payload != seed::blank_entry()).then(|| applying.proposals(id.term, id.index, payload).unwrap().1);
@@ -234,7 +245,9 @@ impl Host for Process {
     }
 
     async fn read(&self, from: u64, end: u64, _: usize) -> io::Result<Vec<Entry>> {
-        Ok(self.cluster.state().log.get(from as usize..end as usize).unwrap_or_default().to_vec())
+        let state = self.cluster.state();
+        let entries = state.log.get(from as usize..end as usize).filter(|_| Some(from) >= state.purged);
+        Ok(entries.unwrap_or_default().to_vec())
     }
 
     fn history(&self) -> History {
@@ -251,11 +264,15 @@ impl Host for Process {
     }
 
     fn set_archived(&self, end: u64) {
+        self.keep_from(end);
         let mut state = self.cluster.state();
         state.archived = state.archived.max(end);
     }
 
-    fn keep_from(&self, _: u64) {}
+    fn keep_from(&self, next: u64) {
+        let mut state = self.cluster.state();
+        state.kept = state.kept.max(next);
+    }
 
     fn export(&self) -> io::Result<(NamedTempFile, Time)> {
         Ok((export(&self.cluster, &self.cluster.scratch)?, self.now()))

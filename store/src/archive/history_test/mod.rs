@@ -14,6 +14,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use fairlead_destination::Destination;
+use futures::future::LocalBoxFuture;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -267,7 +268,13 @@ impl World {
 }
 
 fn history(seed: u64, bug: Option<NamedBug>) -> Result<Tally, String> {
-    let run = async move {
+    in_world(seed, bug, |world| Box::pin(world.run()))
+}
+
+type Script = fn(&mut World) -> LocalBoxFuture<'_, Result<(), String>>;
+
+fn in_world(seed: u64, bug: Option<NamedBug>, script: Script) -> Result<Tally, String> {
+    let run = async move || {
         let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
         let keys = if seed % 10 == 1 { envelope::tests::new_keys() } else { Keys::default() };
         let ground = Ground {
@@ -279,12 +286,12 @@ fn history(seed: u64, bug: Option<NamedBug>) -> Result<Tally, String> {
         };
         let (rng, sites) = (StdRng::seed_from_u64(seed), vec![Site::start(&ground, State::new(1, None), true)]);
         let mut world = World { rng, ground, keys, sites, production: 0, old_backup: None, tally: Tally::default() };
-        world.run().await.map(|()| world.tally)
+        script(&mut world).await.map(|()| world.tally)
     };
     let thread = std::thread::spawn(move || {
         simulated::this_thread(seed);
         any_on_this_thread(bug.map(Into::into));
-        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap().block_on(run)
+        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap().block_on(run())
     });
     thread.join().unwrap_or_else(|_| Err("it has panicked".to_owned()))
 }
@@ -321,4 +328,27 @@ fn the_histories_find_each_planted_bug() {
         println!("{bug:?}: found by seed {seed:?}");
         assert!(seed.is_some(), "{bug:?}");
     }
+}
+
+#[test]
+fn an_overflow_of_the_log_leaves_one_gap_without_a_backup_in_it() {
+    async fn overflow(world: &mut World) -> Result<(), String> {
+        world.pass(20, false).await;
+        // The destination is away until a backup is due, while the writer has entries that it has read.
+        let [archive, away] = ["archive", "away"].map(|name| world.ground.scratch.join(name));
+        world.site().leader().unwrap().process.write(1, true);
+        tokio::time::sleep(2 * super::task::POLL).await;
+        fs::rename(&archive, &away).and_then(|()| fs::write(&archive, "")).unwrap();
+        world.pass(50, false).await;
+        let end = world.site().cluster.state().overflow();
+        fs::remove_file(&archive).and_then(|()| fs::rename(&away, &archive)).unwrap();
+        world.pass(20, false).await;
+        let record = world.site().record().unwrap();
+        let [(from, to)] = record.gaps[..] else { panic!("{:?}", record.gaps) };
+        assert!(from < end && (end..end + 8).contains(&to), "{from}..{to} after an overflow at {end}");
+        let backups: Vec<u64> = record.backups.iter().map(|it| it.end).filter(|it| *it > from).collect();
+        assert!(matches!(backups[..], [only] if only > to), "{backups:?} after a gap until {to}");
+        Ok(())
+    }
+    in_world(0, None, |world| Box::pin(overflow(world))).unwrap();
 }

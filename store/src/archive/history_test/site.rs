@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::cluster::{Cluster, Machine, Process, State, Truth};
 use crate::archive::agreement::Wishes;
 use crate::archive::metrics::Metrics;
-use crate::archive::record::Retention;
+use crate::archive::record::{Record, Retention};
 use crate::archive::task::{Member, Target};
 use crate::archive::{Time, ledger};
 use crate::simulated;
@@ -88,9 +88,13 @@ impl Site {
     }
 
     fn recorded(&self) -> Option<String> {
+        self.record().map(|it| it.timeline)
+    }
+
+    pub(super) fn record(&self) -> Option<Record> {
         let process =
             Process { cluster: self.cluster.clone(), index: 0, id: 0, clock: crate::archive::Clock::default() };
-        ledger::decode(&crate::archive::host::Host::record(&process)).map(|it| it.timeline)
+        ledger::decode(&crate::archive::host::Host::record(&process))
     }
 
     /// The timeline that is its own.

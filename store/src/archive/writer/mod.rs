@@ -174,6 +174,10 @@ impl Writer {
         let (record, end) = (self.record(ledger), has_changes.then_some(self.head.end));
         end.inspect(|end| backups.report_gap(member, &self.timeline, *end));
         if backups.is_due(member, &self.timeline, &record, end) && member.host.has_quorum().await {
+            // Within a gap, no segment would continue the backup, and another would be needed at once.
+            if has_changes && segments::is_purged(member, self.head.end).await? {
+                return Ok(());
+            }
             if !has_changes {
                 let marker = nothing_before((member.host.position().await?.0, 0), member.host.now());
                 self.upload(member, ledger, marker, false).await?;

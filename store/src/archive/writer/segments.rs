@@ -28,6 +28,11 @@ fn stamps(entries: &[Entry]) -> impl Iterator<Item = Option<Stamp>> {
     entries.iter().filter(|entry| entry.payload.first() == Some(&VERSION)).map(|entry| Stamp::of(&entry.payload))
 }
 
+/// Whether the entry `next` has been applied, and the log no longer has it.
+pub(super) async fn is_purged(member: &Member, next: u64) -> io::Result<bool> {
+    Ok(next < member.host.position().await?.0 && member.host.read(next, next + 1, 0).await?.is_empty())
+}
+
 impl Writer {
     /// Uploads a segment if it `is_due` or large enough. Returns `false` if entries were left for the next one.
     pub(super) async fn upload_changes(
@@ -38,8 +43,11 @@ impl Writer {
     ) -> io::Result<bool> {
         let (host, began) = (&*member.host, member.host.now());
         let is_current = is_due && host.has_quorum().await;
-        let (applied, revision) = host.position().await?;
+        let (mut applied, mut revision) = host.position().await?;
         if !self.read_log(member, applied).await? && self.pending.is_empty() {
+            // The log is not held during a gap. The hold must begin again at once, or a purge would open the next gap.
+            (applied, revision) = host.position().await?;
+            host.keep_from(applied);
             self.head = nothing_before((applied, revision), host.now());
         }
         let mut witness = self.witness;
