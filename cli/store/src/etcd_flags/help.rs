@@ -26,7 +26,7 @@ pub(crate) fn version() -> String {
 pub(crate) fn usage() -> String {
     let mut text = format!(
         "Usage:\n  etcd [flags], or fairlead store [flags]\n    Start a store member that serves the API of etcd {ETCD_VERSION}.\n  \
-         etcd snapshot | member | certs | doctor | trial | pod | version\n    Run a command for operators; each has its own --help.\n  \
+         etcd snapshot | member | certs | doctor | trial | import-ahead | back-to-etcd | pod | version\n    Run a command for operators; each has its own --help.\n  \
          etcd demo | chaos\n    Inject faults into three members at a prompt, or under load with checks of the guarantees.\n  \
          etcd --version | --help\n\n\
          A setting comes from its flag, else from its variable ({} for --data-dir), else from the YAML file\n\

@@ -1,5 +1,6 @@
 //! The store's commands, a module for each.
 
+mod back;
 mod certs;
 mod doctor;
 pub mod etcd;
@@ -30,6 +31,8 @@ pub enum Tool {
     Snapshot(snapshot::Snapshot),
     /// Join a running etcd as a learner, apply its log, and compare the result with every member.
     Trial(Box<trial::Args>),
+    /// Fence a running cluster, and switch its members back to etcd with every acknowledged write.
+    BackToEtcd(back::Args),
     /// Convert the data directory of a running etcd member, so that the move pauses writes only for seconds.
     ImportAhead(store::import_ahead::Args),
 }
@@ -43,6 +46,7 @@ impl Tool {
             Tool::Doctor(args) => doctor::run(args),
             Tool::Snapshot(args) => snapshot::run(args),
             Tool::Trial(args) => trial::run(args),
+            Tool::BackToEtcd(args) => back::run(args),
             Tool::ImportAhead(args) => store::import_ahead::run(args),
         }
     }

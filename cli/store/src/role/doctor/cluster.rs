@@ -2,6 +2,7 @@
 
 use fairlead_http::resolve;
 use fairlead_store::config::{Config, Url};
+use fairlead_store::fence;
 use futures::future::join_all;
 
 use super::report::{Check, Level};
@@ -85,9 +86,17 @@ fn status(each: &Surveyed) -> Check {
     };
     let facts = format!("{role}, version {}, {} MiB", status.version, status.db_size >> 20);
     let is_nearly_full = status.db_size_quota > 0 && status.db_size > status.db_size_quota / 5 * 4;
-    Check::new("member", subject, [&[facts], &status.errors[..]].concat().join(", "))
+    let (fenced, errors): (Vec<_>, Vec<_>) = status.errors.iter().cloned().partition(|it| it == fence::MESSAGE);
+    let is_fenced = !fenced.is_empty();
+    let facts = if is_fenced { facts + ", fenced for the move back to etcd" } else { facts };
+    Check::new("member", subject, [&[facts], &errors[..]].concat().join(", "))
+        .raise_if(
+            is_fenced,
+            Level::Fail,
+            format!("`{} back-to-etcd` to go on to etcd, or with --cancel to serve again", program::name()),
+        )
         .raise_if(status.leader == 0, Level::Fail, "checking its connections to the other members")
-        .raise_if(!status.errors.is_empty(), Level::Fail, "removing the alarm's cause, then `etcdctl alarm disarm`")
+        .raise_if(!errors.is_empty(), Level::Fail, "removing the alarm's cause, then `etcdctl alarm disarm`")
         .raise_if(
             is_nearly_full,
             Level::Warn,

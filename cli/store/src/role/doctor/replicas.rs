@@ -41,7 +41,11 @@ async fn ask(subject: String, url: &str, revision: i64, connection: &Connection)
 }
 
 fn readiness(subject: &str, page: anyhow::Result<Vec<u8>>) -> Check {
-    let failed = |why: &str| Check::new("ready", subject, why).raise(Level::Fail, "reading this member's log");
+    let failed = |why: &str| {
+        let is_fenced = why.contains(fairlead_store::fence::MESSAGE);
+        let advice = if is_fenced { "docs/back-to-etcd.md" } else { "reading this member's log" };
+        Check::new("ready", subject, why).raise(Level::Fail, advice)
+    };
     let unchecked = |why: &str| {
         Check::new("ready", subject, format!("not checked: {why}"))
             .raise(Level::Warn, "/readyz or /health at its HTTP URL")

@@ -44,12 +44,21 @@ pub(super) async fn sample(url: &Url, connection: &Connection) -> anyhow::Result
 
 /// The body of one page of a member, whatever its status.
 pub(crate) async fn get(url: &Url, path: &str, connection: &Connection) -> anyhow::Result<Vec<u8>> {
+    Ok(send(url, http::Request::get(path), connection).await?.1)
+}
+
+/// Sends a request without a body to a member. Returns the response's status and body.
+pub(crate) async fn send(
+    url: &Url,
+    request: http::request::Builder,
+    connection: &Connection,
+) -> anyhow::Result<(http::StatusCode, Vec<u8>)> {
     let fetch = async {
         let (mut sender, driver) = client::http1(connect(url, connection).await?.0).await?;
         let _driver = AbortOnDropHandle::new(fairlead_task::spawn(driver));
-        let request = http::Request::get(path).header("host", url.address()).body(Body::empty())?;
-        let body = Limited::new(sender.send_request(request).await?.into_body(), BODY_BYTES_MAX);
-        Ok(body.collect().await.map_err(anyhow::Error::from_boxed)?.to_bytes().into())
+        let response = sender.send_request(request.header("host", url.address()).body(Body::empty())?).await?;
+        let (status, body) = (response.status(), Limited::new(response.into_body(), BODY_BYTES_MAX));
+        Ok((status, body.collect().await.map_err(anyhow::Error::from_boxed)?.to_bytes().into()))
     };
     tokio::time::timeout(connection.connect.timeout + connection.request_timeout, fetch)
         .await

@@ -2,6 +2,7 @@
 
 mod ahead;
 mod archive;
+mod back;
 mod backups;
 mod config_file;
 mod directories;
