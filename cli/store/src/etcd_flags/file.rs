@@ -11,8 +11,8 @@ use fairlead_yaml::Value;
 
 use super::notice::Notice;
 use super::settings::{Origin, Settings};
-use super::table;
 use super::table::{Flag, Kind};
+use super::{table, value};
 
 const CLIENT_BLOCK: &str = "client-transport-security";
 const PEER_BLOCK: &str = "peer-transport-security";
@@ -89,6 +89,22 @@ fn nested_keys() -> impl Iterator<Item = (String, &'static str)> {
     tls.chain(others).filter(|(_, flag)| !flag.is_empty())
 }
 
+/// Fails if a TLS setting stands outside its block. Fairlead reads it there, but etcd has run without it.
+pub(super) fn reject_misplaced(file: &Settings) -> Result<(), Invalid> {
+    let is_misplaced = |name: &str| {
+        let differs = |flag: &Flag| !value::same(flag.kind, file.text(name), flag.default);
+        file.is_set(name) && !file.place(name).contains('.') && table::find(name).is_some_and(differs)
+    };
+    match nested_keys().find(|(path, name)| path.contains("-transport-security.") && is_misplaced(name)) {
+        None => Ok(()),
+        Some((path, name)) => Err(Invalid::new(
+            format!("{} is at the top level", file.place(name)),
+            "etcd has ignored it there, and it would change how the imported data is served",
+            format!("removing it, or moving it to {path}"),
+        )),
+    }
+}
+
 /// `prefix` is empty at the top level, and else the path of the block with a final dot.
 fn parse_mapping(prefix: &str, mapping: &[(String, Value)], settings: &mut Settings) -> Result<(), Invalid> {
     for (key, value) in mapping {
@@ -97,7 +113,16 @@ fn parse_mapping(prefix: &str, mapping: &[(String, Value)], settings: &mut Setti
         let block_prefix = format!("{path}.");
         let name = nested_keys().find(|(nested, _)| *nested == path).map_or(path.as_str(), |(_, flag)| flag);
         if let Some(flag) = table::find(name) {
+            let before =
+                settings.is_set(flag.name).then(|| (settings.place(flag.name), settings.text(flag.name).to_owned()));
             set(flag, &path, value, settings)?;
+            if let Some((other, text)) = before
+                && other.contains('.') != path.contains('.')
+                && !value::same(flag.kind, &text, settings.text(flag.name))
+            {
+                let what = format!("{other} and {path} disagree");
+                return Err(Invalid::new(what, "etcd reads only the key in the block", "keeping only that one"));
+            }
         } else if nested_keys().any(|(nested, _)| nested.starts_with(&block_prefix)) {
             match value {
                 Value::Null => {}

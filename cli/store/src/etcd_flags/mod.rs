@@ -38,7 +38,7 @@ pub(crate) use help::{usage, version};
 pub(crate) use logging::{LogFormat, LogLevel};
 pub use logging::{LogOutput, Logging};
 pub(crate) use notice::Notice;
-pub(crate) use precedence::UNSTARTED;
+pub(crate) use precedence::{UNSTARTED, WITHOUT_FILE};
 
 use settings::Settings;
 
@@ -66,6 +66,8 @@ pub(crate) struct Serve {
     pub(crate) discovery: Result<Option<Discovery>, Invalid>,
     /// Whether the process's memory is kept out of swap.
     pub(crate) lock_memory: bool,
+    /// Whether there is a config file.
+    pub(crate) has_file: bool,
     /// Where logs go.
     pub(crate) logging: Logging,
     /// What must be logged once logging works.
@@ -123,8 +125,9 @@ pub(crate) fn parse(
     let discovery = discovery::read(&settings);
     discovery::note_unused(&mut settings);
     defaults::note_retention(&mut settings);
-    let notices = settings.into_notices();
-    Ok(Request::Serve(Box::new(Serve { config, options, client_policy, discovery, lock_memory, logging, notices })))
+    let (has_file, notices) = (settings.path("config-file").is_some(), settings.into_notices());
+    let serve = Serve { config, options, client_policy, discovery, lock_memory, has_file, logging, notices };
+    Ok(Request::Serve(Box::new(serve)))
 }
 
 #[cfg(test)]

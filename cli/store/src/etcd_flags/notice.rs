@@ -34,6 +34,15 @@ pub(crate) enum Notice {
 }
 
 impl Notice {
+    /// Records in etcd's directory that it was passed over, so that no later start imports it because the other is missing.
+    pub(crate) fn record(&self) {
+        let Notice::NotImported { used, unused } = self else { return };
+        let path = unused.join(super::precedence::PASSED_OVER);
+        if let Err(error) = std::fs::write(&path, format!("{}\n", used.display())) {
+            tracing::warn!(path = %path.display(), %error, "cannot mark etcd's directory as outdated; move it away");
+        }
+    }
+
     /// Logs it.
     pub(crate) fn log(&self) {
         match self {

@@ -6,8 +6,8 @@
 //! 1. A directory with Fairlead's data is never passed over, and the variables of `member add` join a cluster.
 //! 2. A variable does not change the file's directory, listeners, protections or new cluster. It is ignored, as in etcd. If that
 //!    would drop a protection which the variable adds, the start fails and names both.
-//! 3. A flag counts, and so does a variable whose key the file lacks. But an import of etcd's data, which ran without them, accepts
-//!    none that clients would notice, and a new member none that opens what the file leaves closed.
+//! 3. A flag counts, and so does a variable whose key the file lacks. But imported or restored data, which has never been served with
+//!    them, accepts only those that are listed as harmless, and a new member none that opens what the file leaves closed.
 //!
 //! Guarantee: a start that succeeds is followed by starts with the same settings, although the directory is Fairlead's by then.
 //! For that, what the directory holds may decide between applying a setting and failing, but never whether one is ignored.
@@ -22,10 +22,16 @@ use fairlead_store::data_dir::{self, Occupant};
 use super::notice::Notice;
 use super::settings::{Origin, Settings};
 use super::table::{self, Effect, Flag};
-use super::value;
+use super::{file, value};
 
 /// An empty file in a data directory, from its restore until its first start.
 pub(crate) const UNSTARTED: &str = "member/UNSTARTED";
+
+/// An empty file in a data directory that a start without a config file has founded, until a start with one accepts it.
+pub(crate) const WITHOUT_FILE: &str = "member/WITHOUT_FILE";
+
+/// A file in a directory of etcd's that a start has passed over for another. It has that one's path.
+pub(crate) const PASSED_OVER: &str = "NOT_IMPORTED";
 
 /// What `etcdctl member add` and `member replace` print.
 const JOINING: [&str; 4] = ["name", "initial-cluster", "initial-advertise-peer-urls", "initial-cluster-state"];
@@ -42,7 +48,29 @@ const FOUNDING: [&str; 8] = [
     "discovery-srv-name",
 ];
 
-/// The harm that a setting can do. Any other setting overrides the file.
+/// The settings that change neither who is served nor what, beside those of backups and monitoring. They override the file.
+const HARMLESS: [&str; 18] = [
+    "config-file",
+    "data-dir",
+    "wal-dir",
+    "heartbeat-interval",
+    "election-timeout",
+    "leader-priority",
+    "initial-election-tick-advance",
+    "pre-vote",
+    "snapshot-count",
+    "snapshot-catchup-entries",
+    "log-segment-bytes",
+    "socket-reuse-port",
+    "socket-reuse-address",
+    "grpc-keepalive-interval",
+    "grpc-keepalive-timeout",
+    "compaction-batch-limit",
+    "compaction-sleep-interval",
+    "watch-progress-notify-interval",
+];
+
+/// The harm that a setting can do.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Class {
     Listener,
@@ -53,8 +81,8 @@ enum Class {
     /// How the member is known to others.
     Identity,
     Founding,
-    /// Rejects requests, or deletes history.
-    Limit,
+    /// Any other that is not known to be harmless, such as a limit.
+    Other,
 }
 
 fn class(flag: &Flag) -> Option<Class> {
@@ -69,12 +97,11 @@ fn class(flag: &Flag) -> Option<Class> {
         name if flag.effect == Effect::Full && table::SECURITY.iter().any(|it| it.name == name) => Class::Protection,
         "name" | "advertise-client-urls" | "initial-advertise-peer-urls" => Class::Identity,
         name if FOUNDING.contains(&name) => Class::Founding,
-        "quota-backend-bytes"
-        | "max-txn-ops"
-        | "max-request-bytes"
-        | "auto-compaction-mode"
-        | "auto-compaction-retention" => Class::Limit,
-        _ => return None,
+        name if flag.effect != Effect::Full || HARMLESS.contains(&name) || name.starts_with("discovery-") => {
+            return None;
+        }
+        name if table::BACKUP.iter().chain(table::MONITORING).any(|it| it.name == name) => return None,
+        _ => Class::Other,
     })
 }
 
@@ -85,8 +112,9 @@ enum Verdict {
     Conflict(&'static str),
 }
 
-const IMPORTING: Verdict =
-    Verdict::Conflict("etcd has ignored it beside the file, and it would change the imported member");
+const IMPORTING: Verdict = Verdict::Conflict(
+    "etcd ignores it beside the file, and it would change how the imported or restored data is served",
+);
 const OPENS: Verdict = Verdict::Conflict("etcd would ignore it beside the file, and it would expose the new member");
 const PROTECTS: Verdict = Verdict::Conflict("etcd would ignore it beside the file, but a protection may depend on it");
 const FOUNDS: Verdict =
@@ -100,8 +128,11 @@ pub(super) fn merge(given: &mut Settings, file: Settings, path: &Path) -> Result
     let mut merge = Merge { given, file, path };
     let directory = merge.choose_data_dir()?;
     let occupant = data_dir::occupant(&directory);
-    // No settings have been used on restored data yet, so none may open it.
-    let user = if directory.join(UNSTARTED).exists() { Occupant::Nothing } else { occupant };
+    // Restored data may be etcd's, and no settings have been used on it yet.
+    let user = if directory.join(UNSTARTED).exists() { Occupant::Etcd } else { occupant };
+    if occupant == Occupant::Etcd {
+        file::reject_misplaced(&merge.file).map_err(|error| error.at(path.display().to_string()))?;
+    }
     let is_first_start = !data_dir::has_member(&directory);
     let by_variable = |name| merge.given.origin(name) == Some(Origin::Environment);
     let joins = by_variable("initial-cluster")
@@ -156,7 +187,17 @@ impl Merge<'_> {
                 let why = "both directories hold Fairlead's data; releases up to 0.4.0 have used the variable's";
                 return Err(self.conflict(source, why));
             }
+            // Releases up to 0.4.0 founded that store beside the file. Now only a start that lacks the file does.
+            (Occupant::Fairlead, Occupant::Etcd) if other.join(WITHOUT_FILE).exists() => {
+                let why = "the file's directory has etcd's data, and this one was founded by a start without the file";
+                return Err(self.conflict(source, why));
+            }
             (Occupant::Fairlead, _) => true,
+            (_, Occupant::Etcd) if of_file.join(PASSED_OVER).exists() => {
+                let why = "earlier starts have served Fairlead's data from there, which is missing now. To import etcd's older \
+                           data instead, delete NOT_IMPORTED in the file's directory";
+                return Err(self.conflict(source, why));
+            }
             // The directory follows whichever name counts.
             (Occupant::Nothing, Occupant::Nothing) if source == "name" => return Ok(other),
             (_, Occupant::Nothing) => is_flag || !self.file.is_set("data-dir"),
@@ -195,13 +236,12 @@ impl Merge<'_> {
         match (occupant, class) {
             // The file says `existing`.
             _ if flag.name == "initial-cluster-state" && is_default && is_first_start => FOUNDS,
+            (_, Class::Founding) if is_first_start && self.file.is_set(flag.name) && !self.is_joining() => FOUNDS,
             (_, Class::Identity | Class::Founding) => Verdict::Applies,
             (Occupant::Etcd, _) => IMPORTING,
-            (Occupant::Nothing, Class::Protection) if is_default => OPENS,
+            (Occupant::Nothing, Class::Protection) if is_default || self.file.is_set(flag.name) => OPENS,
             (Occupant::Nothing, Class::Listener)
-                if self
-                    .listener(flag.name)
-                    .is_some_and(|file| Exposure::of(self.given.text(flag.name)).exceeds(file)) =>
+                if self.listener(flag.name).is_some_and(|file| exceeds(self.given.text(flag.name), file)) =>
             {
                 OPENS
             }
@@ -215,9 +255,9 @@ impl Merge<'_> {
         let unless_importing = if occupant == Occupant::Etcd { IMPORTING } else { Verdict::Applies };
         match class {
             Class::Listener => match self.listener(flag.name) {
-                Some(file) if file.exceeds(Exposure::of(text)) => PROTECTS,
+                Some(file) if exceeds(file, text) => PROTECTS,
                 Some(_) => Verdict::Ignored,
-                None if occupant == Occupant::Nothing && Exposure::of(text) == Exposure::FULL => OPENS,
+                None if occupant == Occupant::Nothing && exposures(text).iter().any(|it| it.to_other_hosts) => OPENS,
                 None => unless_importing,
             },
             Class::Protection if is_default => Verdict::Ignored,
@@ -230,15 +270,21 @@ impl Merge<'_> {
             Class::Founding if in_file => Verdict::Ignored,
             Class::Founding if is_first_start && FOUNDING.iter().any(|name| self.file.is_set(name)) => FOUNDS,
             Class::Founding => Verdict::Applies,
-            Class::Protection | Class::Limit => unless_importing,
+            Class::Protection | Class::Other => unless_importing,
         }
     }
 
     /// What the file specifies for the listeners of this setting. Without their own, the HTTP paths are on the client listeners.
-    fn listener(&self, name: &str) -> Option<Exposure> {
+    fn listener(&self, name: &str) -> Option<&str> {
         let shared = (name == "listen-client-http-urls").then_some("listen-client-urls");
         let name = [name].into_iter().chain(shared).find(|name| self.file.is_set(name))?;
-        Some(Exposure::of(self.file.text(name)))
+        Some(self.file.text(name))
+    }
+
+    fn is_joining(&self) -> bool {
+        let name = "initial-cluster-state";
+        let source = if self.given.origin(name) == Some(Origin::Flag) { &*self.given } else { &self.file };
+        source.text(name) == "existing"
     }
 
     fn file_lists_default_name(&self) -> bool {
@@ -273,30 +319,27 @@ impl Merge<'_> {
     }
 }
 
-/// To whom a list of listeners is open.
-#[derive(Clone, Copy, PartialEq, Eq)]
+/// To whom a listener is open.
+#[derive(Clone, Copy)]
 struct Exposure {
     without_tls: bool,
     to_other_hosts: bool,
 }
 
-impl Exposure {
-    const FULL: Exposure = Exposure { without_tls: true, to_other_hosts: true };
+fn exposures(urls: &str) -> Vec<Exposure> {
+    let of = |url: &Url| {
+        let is_local = url.host() == "localhost" || url.host().parse::<IpAddr>().is_ok_and(|it| it.is_loopback());
+        Exposure { without_tls: !url.is_tls(), to_other_hosts: !is_local }
+    };
+    // A value has been checked when it was set; an empty one has no listener.
+    Url::parse_list(urls).unwrap_or_default().iter().map(of).collect()
+}
 
-    fn of(urls: &str) -> Exposure {
-        // A value has been checked when it was set; an empty one has no listener.
-        let urls = Url::parse_list(urls).unwrap_or_default();
-        let is_local = |url: &Url| {
-            let address = url.host().parse::<IpAddr>();
-            url.host() == "localhost" || address.is_ok_and(|it| it.is_loopback())
-        };
-        Exposure { without_tls: !urls.iter().all(Url::is_tls), to_other_hosts: !urls.iter().all(is_local) }
-    }
-
-    /// Whether it is more open than `other` in any respect.
-    fn exceeds(self, other: Exposure) -> bool {
-        (self.without_tls && !other.without_tls) || (self.to_other_hosts && !other.to_other_hosts)
-    }
+/// Whether one of `urls` is more open, in some respect, than each of `others`.
+fn exceeds(urls: &str, others: &str) -> bool {
+    let covers = |a: &Exposure, b: &Exposure| a.without_tls >= b.without_tls && a.to_other_hosts >= b.to_other_hosts;
+    let others = exposures(others);
+    exposures(urls).iter().any(|it| !others.iter().any(|other| covers(other, it)))
 }
 
 #[cfg(test)]

@@ -48,6 +48,13 @@ const DATA_DIR: Row = ("data-dir", &["@/a.etcd", "@/b.etcd", "@/c"], |it| it.con
 const WAL_DIR: Row = ("wal-dir", &["@/wal-1", "@/wal-2"], |it| format!("{:?}", it.config.wal_dir));
 const HARMLESS: Row = ("snapshot-count", &["5", "6"], |it| it.config.snapshot_count.to_string());
 
+/// The settings that stand in a block of the file, with its side and their key.
+const NESTED: [(&str, &str, &str); 3] = [
+    ("client-cert-auth", "client", "client-cert-auth"),
+    ("peer-cert-allowed-cn", "peer", "allowed-cn"),
+    ("peer-skip-client-san-verification", "peer", "skip-client-san-verification"),
+];
+
 fn rows() -> impl Iterator<Item = &'static Row> {
     ACCESS.iter().chain(FOUNDING).chain([&DATA_DIR, &WAL_DIR, &HARMLESS])
 }
@@ -57,9 +64,13 @@ fn read(file: &Source, variables: &Source, flags: &Source) -> Result<Serve, Stri
     let environment = variables.iter().map(|(name, value)| (variable(name).into(), value.into()));
     let mut text = String::from("advertise-client-urls: http://a:1\n");
     for side in ["client", "peer"] {
-        text += &format!("{side}-transport-security: {{cert-file: c, key-file: k, trusted-ca-file: ca}}\n");
+        text += &format!("{side}-transport-security:\n  cert-file: c\n  key-file: k\n  trusted-ca-file: ca\n");
+        for (name, _, key) in NESTED.iter().filter(|it| it.1 == side) {
+            text.extend(file.get(name).map(|value| format!("  {key}: '{value}'\n")));
+        }
     }
-    text.extend(file.iter().map(|(name, value)| format!("{name}: '{value}'\n")));
+    let flat = file.iter().filter(|(name, _)| !NESTED.iter().any(|it| it.0 == **name));
+    text.extend(flat.map(|(name, value)| format!("{name}: '{value}'\n")));
     match parse(args.map(Into::into), environment, |_| Ok(text.clone().into())) {
         Ok(Request::Serve(serve)) => Ok(*serve),
         Ok(other) => panic!("{other:?}"),
@@ -119,7 +130,8 @@ impl Mix {
                 let mut all = flags.chain(variables.iter().map(|(n, v)| (*n, format!("{}={v} ", variable(n)), v)));
                 let (name, _, value) = all.find(|it| error.starts_with(&it.1)).unwrap_or_else(|| panic!("{error}"));
                 assert!(error.contains(FILE) && file.get(name) != Some(value), "{error}");
-                assert!(file.get(name).is_none_or(|theirs| error.contains(&format!("{name}: {theirs}"))), "{error}");
+                let key = NESTED.iter().find(|it| it.0 == name).map_or(name, |it| it.2);
+                assert!(file.get(name).is_none_or(|theirs| error.contains(&format!("{key}: {theirs}"))), "{error}");
                 return false;
             }
         };
@@ -190,6 +202,7 @@ fn single_variables_apply_are_ignored_or_conflict() {
         ("listen-client-urls", "http://0.0.0.0:1", "http://127.0.0.1:1", FAIRLEAD, conflicts),
         ("listen-client-urls", "", "http://0.0.0.0:1", FAIRLEAD, applies),
         ("listen-client-urls", "", "http://0.0.0.0:1", "", conflicts),
+        ("listen-client-urls", "", "https://0.0.0.0:1", "", conflicts),
         ("listen-client-urls", "", "http://127.0.0.1:1", "", applies),
         ("client-cert-auth", "true", "false", ETCD, ignored),
         ("client-cert-auth", "false", "true", FAIRLEAD, conflicts),
@@ -230,4 +243,70 @@ fn a_log_in_the_variables_wal_dir_is_not_abandoned() {
     let file = [("data-dir", path("data")), ("wal-dir", path("unused"))].into();
     let serve = read(&file, &[("wal-dir", path("used"))].into(), &Source::new()).unwrap();
     assert_eq!(serve.config.wal_dir, Some(path("used").into()));
+}
+
+#[test]
+fn data_that_fairlead_has_not_served_takes_only_harmless_settings_from_outside_the_file() {
+    for signs in [&[ETCD][..], &[FAIRLEAD, super::UNSTARTED]] {
+        let root = tempfile::tempdir().unwrap();
+        signs.iter().for_each(|sign| touch(&root.path().join(sign)));
+        let (file, none) = ([("data-dir", root.path().display().to_string())].into(), Source::new());
+        for (name, value, is_harmless) in [
+            ("listen-client-urls", "https://0.0.0.0:1", false),
+            ("trusted-ca-file", "other", false),
+            ("auth-token-ttl", "86400", false),
+            ("bcrypt-cost", "4", false),
+            ("max-request-bytes", "2000", false),
+            ("log-level", "debug", true),
+            ("backup-dir", "/backups", true),
+            ("election-timeout", "2000", true),
+        ] {
+            let given = [(name, value.to_owned())].into();
+            let starts = [read(&file, &given, &none).is_ok(), read(&file, &none, &given).is_ok()];
+            assert_eq!(starts, [is_harmless; 2], "{name} on {signs:?}");
+        }
+    }
+}
+
+#[test]
+fn a_flag_neither_opens_a_new_member_nor_changes_the_cluster_that_it_founds() {
+    let root = tempfile::tempdir().unwrap();
+    let mut file = Source::from([("data-dir", root.path().display().to_string())]);
+    file.insert("listen-client-urls", "http://127.0.0.1:1,https://10.0.0.1:2".into());
+    file.insert("initial-cluster", "default=http://localhost:2380,b=http://b:1".into());
+    let start = |flags: &[(&'static str, &str)]| {
+        read(&file, &Source::new(), &flags.iter().map(|it| (it.0, it.1.to_owned())).collect()).map(drop)
+    };
+    let alone = ("initial-cluster", "default=http://localhost:2380");
+    assert!(start(&[("listen-client-urls", "http://0.0.0.0:1")]).unwrap_err().contains("would expose"));
+    assert!(start(&[("trusted-ca-file", "other")]).unwrap_err().contains("would expose"));
+    assert!(start(&[alone]).unwrap_err().contains("which cluster this member is in"));
+    start(&[("listen-client-urls", "https://10.0.0.2:2"), alone, ("initial-cluster-state", "existing")]).unwrap();
+}
+
+#[test]
+fn a_tls_setting_outside_its_block_changes_neither_the_block_nor_an_import() {
+    let root = tempfile::tempdir().unwrap();
+    let start = |name, value: &str| {
+        let file = [("data-dir", root.path().display().to_string()), (name, value.to_owned())].into();
+        read(&file, &Source::new(), &Source::new()).map(drop)
+    };
+    assert!(start("trusted-ca-file", "other").unwrap_err().contains("and trusted-ca-file disagree"));
+    start("client-crl-file", "crl").unwrap();
+    touch(&root.path().join(ETCD));
+    assert!(start("client-crl-file", "crl").unwrap_err().contains("client-transport-security.crl-file"));
+}
+
+#[test]
+fn etcds_directory_is_not_imported_while_the_one_that_was_served_instead_is_missing() {
+    let root = tempfile::tempdir().unwrap();
+    let [old, live] = ["old", "live"].map(|name| root.path().join(name));
+    [old.join(ETCD), live.join(FAIRLEAD)].iter().for_each(|path| touch(path));
+    let [file, variables] = [&old, &live].map(|it| Source::from([("data-dir", it.display().to_string())]));
+    let start = || read(&file, &variables, &Source::new());
+    start().unwrap().notices.iter().for_each(super::Notice::record);
+    fs::remove_dir_all(&live).unwrap();
+    assert!(start().unwrap_err().contains("which is missing now"));
+    fs::remove_file(old.join(super::PASSED_OVER)).unwrap();
+    assert_eq!(start().unwrap().config.data_dir, old);
 }

@@ -253,7 +253,7 @@ const LIMITS: &[Flag] = &[
     ),
 ];
 
-const BACKUP: &[Flag] = &[
+pub(super) const BACKUP: &[Flag] = &[
     f("backup-dir", Path, "", Full, "directory for scheduled backups; without it none are written"),
     f("backup-interval", Duration, "12h", Full, "time between two backups"),
     f("backup-retention", Uint, "5", Full, "number of backups to retain"),
@@ -312,7 +312,7 @@ const AUTH: &[Flag] = &[
     f("bcrypt-cost", Uint, "10", Full, "bcrypt cost of password hashes, 4 to 31"),
 ];
 
-const MONITORING: &[Flag] = &[
+pub(super) const MONITORING: &[Flag] = &[
     f("logger", Text, "zap", Full, "logger type; only zap"),
     f("log-outputs", List, "default", Full, "log destinations: stderr, stdout or file paths"),
     f("log-level", Text, "info", Full, "log level: debug, info, warn, error, panic or fatal"),

@@ -63,7 +63,7 @@ pub fn flag_error(args: Vec<OsString>) -> Option<String> {
 }
 
 fn run_server(serve: Serve) -> anyhow::Result<u8> {
-    let Serve { config, options, client_policy, discovery, lock_memory, logging, notices } = serve;
+    let Serve { config, options, client_policy, discovery, lock_memory, has_file, logging, notices } = serve;
     let discovery = match discovery {
         Err(_) if data_dir::has_member(&config.data_dir) => None,
         discovery => discovery?,
@@ -77,6 +77,7 @@ fn run_server(serve: Serve) -> anyhow::Result<u8> {
     );
     for notice in &notices {
         notice.log();
+        notice.record();
     }
     if let Err(error) = raise_open_files_limit() {
         tracing::warn!(error = &error as &dyn std::error::Error, "cannot raise the limit on open files");
@@ -94,7 +95,7 @@ fn run_server(serve: Serve) -> anyhow::Result<u8> {
     let runtime = runtime("store")?;
     let ending = if systemd::is_supervising() || std::process::id() == 1 { Ending::Success } else { Ending::Signal };
     let shutdown = Shutdown::listen_with(SHUTDOWN_MAX, ending).context("cannot listen for signals")?;
-    let result = runtime.block_on(serve_store(config, options, client_policy, discovery, shutdown.token()));
+    let result = runtime.block_on(serve_store(config, options, client_policy, discovery, has_file, shutdown.token()));
     if let Err(error) = &result {
         tracing::error!(error = format!("{error:#}"), "the store exited with an error");
     }
@@ -136,6 +137,7 @@ async fn serve_store(
     mut options: Options,
     policy: ClientPolicy,
     discovery: Option<Discovery>,
+    has_file: bool,
     shutdown: CancellationToken,
 ) -> anyhow::Result<()> {
     if let Some(discovery) = discovery {
@@ -143,10 +145,17 @@ async fn serve_store(
         let Some(discovered) = discovered else { return Ok(()) };
         discovered?;
     }
-    let unstarted = config.data_dir.join(etcd_flags::UNSTARTED);
+    let [unstarted, without_file] =
+        [etcd_flags::UNSTARTED, etcd_flags::WITHOUT_FILE].map(|it| config.data_dir.join(it));
+    let is_founding = data_dir::occupant(&config.data_dir) == data_dir::Occupant::Nothing;
     let store = Store::build_with(config, options, Seams::real()).await?.with_client_policy(policy);
-    // If it stays, it only makes the next start's checks stricter.
+    // If they stay, they only make the next start's checks stricter.
     std::fs::remove_file(unstarted).ok();
+    if has_file {
+        std::fs::remove_file(without_file).ok();
+    } else if is_founding {
+        std::fs::File::create(&without_file).with_context(|| format!("cannot create {}", without_file.display()))?;
+    }
     let ready = store.ready();
     let _notifying = AbortOnDropHandle::new(fairlead_task::spawn(async {
         ready.await;

@@ -241,6 +241,26 @@ async fn pods_that_return_with_a_given_up_cluster_do_not_become_ready() {
     pods.logs(1, "different clusters").await;
     pods.expect(1, "status", false, "different clusters").await;
     pods.expect(0, "status", true, "votes and serves").await;
+
+    // Each cluster starts while the other is silent.
+    for pod in [1, 2] {
+        pods.kill(pod).await;
+    }
+    let supervisor = pid(pods.running[0].as_ref().unwrap()).unwrap();
+    kill_process_group(supervisor, Signal::STOP).unwrap();
+    [1, 2].into_iter().for_each(|pod| pods.start(pod));
+    pods.logs(1, "the member votes").await;
+    kill_process_group(supervisor, Signal::CONT).unwrap();
+    for pod in [0, 1] {
+        pods.logs(pod, "different clusters").await;
+        pods.expect(pod, "status", false, "different clusters").await;
+    }
+
+    for pod in 0..3 {
+        pods.kill(pod).await;
+    }
+    pods.expect(0, "prepare --members=1 --timeout=1s", false, "only while it has a quorum").await;
+    pods.expect(0, "prepare --members=3", true, "").await;
 }
 
 #[tokio::test]

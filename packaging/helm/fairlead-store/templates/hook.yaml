@@ -31,10 +31,15 @@ spec:
         - {{ printf "--%s=%s" $flag (include "store.text" $value) | toJson }}
         {{- end }}
         {{- include "store.container" . | nindent 8 }}
+        - {name: size, mountPath: /etc/fairlead/size, readOnly: true}
         env:
+        - {name: FAIRLEAD_POD_SIZE_FILE, value: /etc/fairlead/size/members}
         {{- include "store.env" (list . "0") | trim | nindent 8 }}
         resources:
           requests: {cpu: 10m, memory: 64Mi}
           limits: {memory: 256Mi}
       volumes:
       {{- include "store.volumes" (list . true) | nindent 6 }}
+      # Before an upgrade, it has the size that is installed.
+      - name: size
+        configMap: {name: {{ include "store.name" . }}-size, optional: true}

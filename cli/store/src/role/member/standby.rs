@@ -11,7 +11,8 @@ use fairlead_store::archive::bumped_revision;
 use fairlead_store::config::{Config, InitialCluster, Url};
 use fairlead_store::recovery::{Position, Salvage, Stopped};
 use fairlead_store::restore::Options;
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::runtime::Runtime;
 
 use super::etcdctl::Flags;
@@ -35,6 +36,9 @@ pub(crate) struct Args {
     /// Confirm that every member of the old site is stopped and cannot start again. Without it, the command asks.
     #[arg(long)]
     old_site_is_stopped: bool,
+    /// Do not try the voters' peer URLs, because something other than a member responds there.
+    #[arg(long)]
+    skip_peer_urls: bool,
     #[command(flatten)]
     connection: Flags,
 }
@@ -50,7 +54,13 @@ pub(super) fn run(args: &Args, runtime: &Runtime) -> Result<()> {
     if !args.connection.has_endpoints() {
         connection.endpoints = others.iter().flat_map(|it| it.client_ur_ls.clone()).collect();
     }
-    runtime.block_on(require_silence(&position, &connection))?;
+    let voters = others.iter().filter(|it| !it.is_learner);
+    let peer_urls = Vec::from_iter(voters.clone().filter(|_| !args.skip_peer_urls).flat_map(|it| &it.peer_ur_ls));
+    let check = || {
+        runtime.block_on(require_silence(&position, &connection))?;
+        runtime.block_on(try_join_all(peer_urls.iter().map(|url| require_no_peer(url, &connection))))
+    };
+    check()?;
 
     let mut scratch = Scratch::new(Some(&location.data_dir));
     let file = scratch.path()?.join("standby.db");
@@ -64,9 +74,8 @@ pub(super) fn run(args: &Args, runtime: &Runtime) -> Result<()> {
          users and permissions. Writes that timed out may appear."
     )?;
     if !args.old_site_is_stopped {
-        let voters = others.iter().filter(|it| !it.is_learner);
         confirm(&Vec::from_iter(voters.map(|it| format!("{:?} ({:x})", it.name, it.id))))?;
-        runtime.block_on(require_silence(&position, &connection))?;
+        check()?;
     }
 
     let (mut options, bumped) = (Options::default(), bumped_revision(revision, 1));
@@ -138,6 +147,23 @@ async fn require_silence(own: &Position, connection: &Connection) -> Result<()> 
             Err(error) => eprintln!("no response from {url}: {error}"),
         }
     }
+    Ok(())
+}
+
+/// A standby may reach only the voters' peer ports. Any response counts, also a TLS alert, but not a proxy's error.
+async fn require_no_peer(url: &str, connection: &Connection) -> Result<()> {
+    let (parsed, mut response) = (Url::parse(url)?, Vec::new());
+    let exchange = async {
+        let mut stream = resolve::connect(parsed.host(), parsed.port()).await?;
+        stream.write_all(b"GET /version HTTP/1.0\r\n\r\n").await?;
+        stream.take(12).read_to_end(&mut response).await
+    };
+    drop(tokio::time::timeout(connection.connect.timeout, exchange).await);
+    ensure!(
+        response.is_empty() || (response.starts_with(b"HTTP/") && response.get(9) == Some(&b'5')),
+        "nothing was changed: something responds at {url}, the peer URL of a voter. Stop that member; if it is none, add \
+         --skip-peer-urls"
+    );
     Ok(())
 }
 

@@ -137,7 +137,8 @@ pub(super) fn decide(ordinal: usize, own: Own, view: &View) -> Step {
             Some(_) => return Step::Serve,
             // A cluster shrinks before its pods are deleted, and such a pod must not undo that.
             None if was_listed => return Step::Wait(Reason::Removed),
-            None if is_removed => Step::SetAside,
+            // A member without entries has nothing to lose, and no peer tells it of its removal.
+            None if is_removed || matches!(view.pods[ordinal], Pod::Member { last: (0, 0), .. }) => Step::SetAside,
             None => return Step::Wait(Reason::Unlisted),
         },
     };

@@ -207,6 +207,11 @@ fn data_that_a_rolled_back_majority_does_not_know_is_not_set_aside() {
     let view = View { size: 3, pods, listing: Some(Listing { cluster: 1, members }) };
     let step = |is_removed| decide(0, Own::Member { cluster: 1, id: 9, was_listed: false, is_removed }, &view);
     assert_eq!([step(false), step(true)], [Step::Wait(Reason::Unlisted), Step::SetAside]);
+
+    let mut view = view.clone();
+    view.pods[0] = Pod::Member { cluster: 1, id: 9, has_quorum: false, last: (0, 0) };
+    let own = Own::Member { cluster: 1, id: 9, was_listed: false, is_removed: false };
+    assert_eq!(decide(0, own, &view), Step::SetAside, "a learner that has never received an entry");
 }
 
 #[test]

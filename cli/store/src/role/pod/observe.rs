@@ -18,6 +18,8 @@ pub(super) struct Observation {
     voters: Vec<(usize, u64)>,
     /// The largest number of voters that any pod's member knows.
     pub(super) known_voters: usize,
+    /// The clusters of the pods that have been ready, and have a quorum.
+    pub(super) serving: Vec<u64>,
     /// A client of the first voter with a quorum.
     client: Option<Client>,
     /// By ordinal, why a pod's member does not respond.
@@ -38,13 +40,15 @@ pub(super) async fn pods(settings: &Settings, size: usize) -> Observation {
         members: Vec::new(),
         voters: Vec::new(),
         known_voters: 0,
+        serving: Vec::new(),
         client: None,
         failures: Vec::new(),
     };
     for (at, (position, status)) in responses.into_iter().enumerate() {
         seen.failures.push(position.as_ref().err().map(|error| format!("{error:#}")).unwrap_or_default());
         seen.view.pods[at] = match (position, status) {
-            (Ok(Position { cluster, member: id, has_quorum, term, index, voters, .. }), _) => {
+            (Ok(Position { cluster, member: id, has_quorum, term, index, voters, .. }), status) => {
+                seen.serving.extend((has_quorum && status.is_ok_and(|it| it.was_ready)).then_some(cluster));
                 seen.known_voters = seen.known_voters.max(voters.len());
                 seen.voters.extend((has_quorum && voters.contains(&id)).then_some((at, id)));
                 Pod::Member { cluster, id, has_quorum, last: (term, index) }

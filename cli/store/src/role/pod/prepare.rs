@@ -1,7 +1,8 @@
 //! `pod prepare`: the chart's hook. If it fails before an upgrade, Helm changes no pod.
 //!
 //! It checks the settings and the certificate, and removes the members of surplus pods while those still run. It succeeds if the
-//! cluster is down and need not shrink, so that it never blocks the upgrade that repairs a cluster.
+//! cluster is down and need not shrink, so that it never blocks the upgrade that repairs a cluster. Whether it must shrink follows
+//! from the installed size, since pods that do not respond say nothing.
 
 use std::ffi::OsString;
 use std::time::{Duration, Instant};
@@ -32,9 +33,9 @@ pub(super) struct Args {
 
 pub(super) async fn run(settings: &Settings, args: &Args) -> Result<()> {
     check_certificate(settings, args.members).context("cannot use the Secret of tls.existingSecret")?;
-    let began = Instant::now();
+    let (began, installed) = (Instant::now(), settings::installed_size()?);
     loop {
-        match step(settings, args.members).await {
+        match step(settings, args.members, installed).await {
             Ok(true) => return Ok(()),
             Ok(false) => {}
             Err(error) if began.elapsed() >= args.timeout => return Err(error),
@@ -44,9 +45,11 @@ pub(super) async fn run(settings: &Settings, args: &Args) -> Result<()> {
 }
 
 /// Returns whether no member is left to remove.
-async fn step(settings: &Settings, size: usize) -> Result<bool> {
+async fn step(settings: &Settings, size: usize, installed: usize) -> Result<bool> {
     let pods = observe::pods(settings, size).await;
-    let has_surplus = pods.known_voters > size || pods.view.pods[size..].iter().any(|it| *it != Pod::Silent);
+    let is_unfounded = pods.view.pods[..installed].iter().all(|it| *it == Pod::Empty);
+    let shrinks = pods.known_voters > size || (installed > size && !is_unfounded);
+    let has_surplus = shrinks || pods.view.pods[size..].iter().any(|it| *it != Pod::Silent);
     let seen = match observe::list(settings, pods).await {
         Ok(seen) => seen,
         // As after a change of root's password. The upgrade may be what corrects it.
@@ -57,7 +60,7 @@ async fn step(settings: &Settings, size: usize) -> Result<bool> {
         Err(error) => return Err(error),
     };
     // Surplus pods that are down still have their data.
-    let is_blind = seen.view.listing.is_none() && seen.known_voters > size;
+    let is_blind = seen.view.listing.is_none() && shrinks;
     match if is_blind { Shrink::Unsafe } else { shrink(&seen.view) } {
         Shrink::Done => Ok(true),
         Shrink::Remove(id) => {
@@ -86,6 +89,13 @@ fn check_certificate(settings: &Settings, size: usize) -> Result<()> {
     ensure!(
         tls.allowed_cns.is_empty() || tls.allowed_cns.iter().any(|it| it == name),
         "the certificate's common name is {name:?}; set tls.commonName to it"
+    );
+    let clients = &settings.member.config.client_tls;
+    let has_name = |host: &String| ServerName::try_from(host.as_str()).is_ok_and(|it| certificate.is_valid_for(&it));
+    ensure!(
+        (clients.allowed_cns.is_empty() || clients.allowed_cns.iter().any(|it| it == name))
+            && (clients.allowed_hostnames.is_empty() || clients.allowed_hostnames.iter().any(has_name)),
+        "the pods call each other with the certificate of {name:?}; allow it in client-cert-allowed-cn or client-cert-allowed-hostname"
     );
     Ok(())
 }

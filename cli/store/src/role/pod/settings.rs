@@ -53,6 +53,12 @@ pub(super) fn read_size() -> Result<usize> {
     size(&std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?)
 }
 
+/// For the hook: the size before this upgrade, or 0 if nothing is installed.
+pub(super) fn installed_size() -> Result<usize> {
+    let Ok(path) = variable("FAIRLEAD_POD_SIZE_FILE") else { return Ok(0) };
+    if std::fs::exists(&path).with_context(|| format!("cannot read {path}"))? { read_size() } else { Ok(0) }
+}
+
 impl Settings {
     /// `flags` are further flags of the member.
     pub(super) fn read(flags: &[OsString]) -> Result<Settings> {

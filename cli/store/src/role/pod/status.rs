@@ -30,6 +30,8 @@ pub(super) struct Status {
     host: String,
     pub(super) is_empty: bool,
     is_unrivalled: bool,
+    #[serde(default)]
+    pub(super) was_ready: bool,
     message: String,
 }
 
@@ -48,6 +50,8 @@ pub(super) struct State {
     pub(super) has_responded: Option<bool>,
     /// Whether the pods were queried since the member's start, and no other cluster served. Only then is the pod ready.
     pub(super) is_unrivalled: bool,
+    /// Whether the pod has been ready since the member's start.
+    pub(super) was_ready: bool,
 }
 
 impl Board {
@@ -62,8 +66,8 @@ impl Board {
     async fn respond(&self, path: &str) -> http::Response<Body> {
         if path != "/livez" {
             let (host, message) = (self.settings.host(self.settings.ordinal), self.state().message.clone());
-            let is_unrivalled = self.state().is_unrivalled;
-            let status = Status { host, is_empty: self.volume.is_empty(), is_unrivalled, message };
+            let State { is_unrivalled, was_ready, .. } = *self.state();
+            let status = Status { host, is_empty: self.volume.is_empty(), is_unrivalled, was_ready, message };
             return http::Response::new(serde_json::to_string(&status).expect("strings have a JSON form").into());
         }
         let is_armed = self.state().has_responded;

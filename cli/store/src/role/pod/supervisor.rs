@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::decision::{Own, Step, decide};
+use super::decision::{Own, Pod, Step, decide};
 use super::observe::{self, Observation};
 use super::settings::{self, Settings};
 use super::status::{self, Board};
@@ -43,8 +43,15 @@ pub(super) fn run(settings: Settings) -> Result<()> {
     let result = runtime.block_on(async {
         let listener = status::bind(&board.settings.status).await?;
         let _serving = AbortOnDropHandle::new(fairlead_task::spawn(status::serve(listener, Arc::clone(&board))));
-        let mut supervisor =
-            Supervisor { board: &board, pod, member: None, added: None, is_removed: false, is_settled: false };
+        let mut supervisor = Supervisor {
+            board: &board,
+            pod,
+            member: None,
+            added: None,
+            is_removed: false,
+            is_settled: false,
+            whole_at: None,
+        };
         let result = shutdown.run_until_cancelled(supervisor.supervise()).await.unwrap_or(Ok(()));
         supervisor.stop().await.and(result)
     });
@@ -65,6 +72,8 @@ struct Supervisor<'a> {
     is_removed: bool,
     /// The member was a voter at the last decision.
     is_settled: bool,
+    /// The size at which every pod was last seen in this member's cluster.
+    whole_at: Option<usize>,
 }
 
 impl Supervisor<'_> {
@@ -91,7 +100,8 @@ impl Supervisor<'_> {
                     self.start(None)?;
                 }
             }
-            let pause = if self.is_settled && status::check(settings, "/readyz").await.is_ok() {
+            let pause = if self.is_settled && status::check(settings, "/readyz").await.is_ok() && !self.is_split().await
+            {
                 IDLE_PAUSE
             } else {
                 self.is_settled = false;
@@ -111,6 +121,17 @@ impl Supervisor<'_> {
         }
     }
 
+    /// Whether clients may be using another cluster too. A pod that was silent may have one, so this looks until all have responded.
+    async fn is_split(&mut self) -> bool {
+        let Board { settings, volume, .. } = self.board;
+        let size = settings::read_size().ok().filter(|size| self.whole_at != Some(*size));
+        let (Some(size), Some(own)) = (size, volume.identity().map(|it| it.cluster)) else { return false };
+        let seen = observe::pods(settings, size).await;
+        let is_own = |pod: &Pod| matches!(*pod, Pod::Member { cluster, .. } if cluster == own);
+        self.whole_at = seen.view.pods[..size].iter().all(is_own).then_some(size);
+        seen.serving.iter().any(|it| *it != own)
+    }
+
     async fn exited(&mut self, status: ExitStatus) -> Result<()> {
         self.stop().await?;
         if !self.board.volume.has_member() {
@@ -121,8 +142,8 @@ impl Supervisor<'_> {
             self.is_removed = true;
         } else if !self.board.volume.is_founding() {
             bail!(
-                "the member has failed ({status}). If its data is damaged and the other pods serve, delete this pod's claim and \
-                 then the pod"
+                "the member has failed ({status}), and the lines above say why. This volume may have writes that the others lack, \
+                 so see \"When a pod is not ready\" in docs/helm.md before you replace it"
             );
         }
         Ok(())
@@ -178,7 +199,7 @@ impl Supervisor<'_> {
                     super::auth::enable(seen.client()?, password).await?;
                 }
                 self.report(String::new());
-                self.is_settled = true;
+                (self.is_settled, self.board.state().was_ready) = (true, true);
                 return Ok(IDLE_PAUSE);
             }
         }
@@ -216,6 +237,7 @@ impl Supervisor<'_> {
         self.member = Some(command.spawn().context("cannot start the member")?);
         self.board.state().has_responded = Some(false);
         self.board.state().is_unrivalled = false;
+        (self.board.state().was_ready, self.whole_at) = (false, None);
         self.report("the member is starting".to_owned());
         Ok(())
     }

@@ -11,6 +11,7 @@ use anyhow::{Context, Result, ensure};
 use fairlead_store::archive::{self, Extracted, Keys, NamedPoint, Point};
 use fairlead_store::config::{Config, InitialCluster, Invalid, Url};
 use fairlead_store::data_dir::initial_ids;
+use fairlead_store::data_dir::{Occupant, has_member, occupant};
 use fairlead_store::recovery::{directory_flags, quoted};
 use fairlead_store::restore::{self, Error, Options, restore_with};
 use fairlead_store::snapshot_file::Summary;
@@ -249,11 +250,23 @@ fn bump(flags: &Restore, revision: i64, known: i64, members: usize) -> u64 {
 }
 
 fn restore(flags: &Restore, file: &Path, config: &Config, options: Options) -> Result<Summary> {
-    if !flags.replace {
-        let summary = restore_with(file, config, restore::engine(), options)?;
-        File::create(config.data_dir.join(UNSTARTED))?;
-        return Ok(summary);
+    let unstarted = config.data_dir.join(UNSTARTED);
+    let has_served = flags.replace
+        && occupant(&config.data_dir) == Occupant::Fairlead
+        && has_member(&config.data_dir)
+        && !unstarted.exists();
+    let summary = if flags.replace {
+        replace(flags, file, config, options)?
+    } else {
+        restore_with(file, config, restore::engine(), options)?
+    };
+    if !has_served {
+        File::create(unstarted)?;
     }
+    Ok(summary)
+}
+
+fn replace(flags: &Restore, file: &Path, config: &Config, options: Options) -> Result<Summary> {
     let location = Location::new(&config.data_dir, config.wal_dir.as_deref());
     let stopped = location.open()?;
     ensure!(

@@ -48,6 +48,22 @@ async fn debians_variables_do_not_hide_the_data_that_etcd_has_in_the_files_direc
 }
 
 #[tokio::test]
+async fn a_store_that_was_founded_without_the_file_does_not_hide_etcds_directory() {
+    let mut node = configured("data-dir: data\n", &[]);
+    let mut forgetful = Node::new("http", &format!("--data-dir={}", node.path("default").display()));
+    forgetful.start().await;
+    forgetful.kill().await;
+    fs::create_dir_all(node.path("data/member/wal")).unwrap();
+    let error = node.fails_with("--data-dir=default").await;
+    assert!(error.contains("has etcd's data, and this one was founded by a start without the file"), "{error}");
+
+    fs::remove_dir_all(node.path("data")).unwrap();
+    node.environment.push(("ETCD_DATA_DIR".into(), "default".into()));
+    node.start().await;
+    assert!(!node.path("data").exists() && !node.path("default/member/WITHOUT_FILE").exists());
+}
+
+#[tokio::test]
 async fn a_flag_does_not_open_restored_data_before_its_first_start() {
     let mut node = configured("data-dir: data\n", &[]);
     node.start().await;
@@ -60,9 +76,11 @@ async fn a_flag_does_not_open_restored_data_before_its_first_start() {
     fs::remove_dir_all(node.path("data")).unwrap();
     let peer = &node.peer_url;
     let member = format!("--initial-advertise-peer-urls={peer} --initial-cluster=default={peer}");
-    etcd(node.path(""), &format!("snapshot restore saved.db --data-dir=data {member}")).await;
-    let error = node.fails_with(&format!("--listen-client-urls=http://0.0.0.0:{}", node.client_port)).await;
-    assert!(error.contains("would expose the new member"), "{error}");
+    for flag in ["", " --replace --initial-cluster-token=new"] {
+        etcd(node.path(""), &format!("snapshot restore saved.db --data-dir=data {member}{flag}")).await;
+        let error = node.fails_with(&format!("--listen-client-urls=http://0.0.0.0:{}", node.client_port)).await;
+        assert!(error.contains("restored data is served"), "{error}");
+    }
     node.start().await;
     assert!(!node.path("data/member/UNSTARTED").exists());
 }

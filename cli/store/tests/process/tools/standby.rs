@@ -32,6 +32,7 @@ async fn a_standby_is_promoted_once_and_only_when_its_voters_are_confirmed_to_be
     run(&standby, &confirmed, 1, "the voter \"m0\" runs").await;
     let mistyped = format!("{confirmed} --endpoints=https://127.0.0.1:{} --cacert=absent", voter.client_port);
     run(&standby, &mistyped, 1, "something runs at").await;
+    run(&standby, &format!("{confirmed} --endpoints={}", url(standby.client_port)), 1, "the peer URL of a voter").await;
     let local = format!("! ETCDCTL_ENDPOINTS={} etcd {confirmed} 2>&1", url(standby.client_port));
     assert!(shell(&standby, &local).await.contains("the voter \"m0\" runs"));
     voter.kill().await;
