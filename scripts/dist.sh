@@ -82,7 +82,7 @@ stage() (
     objcopy --strip-all --add-gnu-debuglink="$work/out/$name.debug" "$work/named" "$prefix/bin/$program"
     chmod 755 "$prefix/bin/$program"
     install -Dm644 -t "$prefix/share/fairlead" docs/alerts.yml docs/alerts-kubernetes.yml docs/dashboard.json
-    install -Dm644 -t "$docs" README.md ARCHITECTURE.md CONTRIBUTING.md CHANGELOG.md LICENSE
+    install -Dm644 -t "$docs" README.md ARCHITECTURE.md CONTRIBUTING.md CHANGELOG.md SECURITY.md LICENSE
     cp -r --no-preserve=mode docs "$docs"
     $notices $program "$docs" "${linked[@]}"
     install -Dm644 packaging/systemd/sysusers.conf "$prefix/lib/sysusers.d/fairlead.conf"
@@ -120,7 +120,7 @@ etcd_tarball() {
     install -Dm755 -t "$root" "$work/prefix/bin/etcd" $etcdctl
     # Not a link, because installers extract or move single programs.
     install -m755 "$work/prefix/bin/etcd" "$root/etcdutl"
-    install -m644 -t "$root" README.md LICENSE
+    install -m644 -t "$root" README.md ARCHITECTURE.md CONTRIBUTING.md CHANGELOG.md SECURITY.md LICENSE
     cp -r --no-preserve=mode docs "$root"
     $notices etcd "$root" "${linked[@]}" "$(package_of $etcdctl)"
     archive --directory "$work" "$top" | gzip -n >"$work/out/$top.tar.gz"

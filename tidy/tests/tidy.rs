@@ -4,6 +4,8 @@
 //! work or somebody's machine; links between pages. Reads the tree and `cargo metadata`, writes nothing, takes well
 //! under a second. Each failure lists all offenders and says what to do.
 
+mod manual;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -679,17 +681,6 @@ fn every_integration_test_is_part_of_a_binary() {
     assert_none(&offenders, "declare these as modules in their crate's tests/main.rs:");
 }
 
-#[test]
-fn every_page_is_linked_from_the_readme_or_the_architecture() {
-    let texts = texts();
-    let indexes: Vec<_> =
-        texts.iter().filter(|(path, _)| ["README.md", "ARCHITECTURE.md"].contains(&&**path)).collect();
-    let pages = texts.iter().map(|(path, _)| path).filter(|path| path.starts_with("docs/") && path.ends_with(".md"));
-    let unlinked: Vec<_> =
-        pages.filter(|page| !indexes.iter().any(|(_, text)| text.contains(&format!("]({page}")))).cloned().collect();
-    assert_none(&unlinked, "add these pages to the table in README.md, or to the design pages in ARCHITECTURE.md:");
-}
-
 /// Whether a heading of the Markdown file has this anchor, as GitHub derives it.
 fn has_anchor(file: &Path, anchor: &str) -> bool {
     let text = fs::read_to_string(file).unwrap_or_default();
@@ -714,13 +705,6 @@ fn documents_stay_short_and_their_links_lead_somewhere() {
             let is_there = file.exists() && (anchor.is_empty() || has_anchor(&file, anchor));
             if !target.contains("://") && !is_there {
                 offenders.push(format!("{path}: {link} is not there"));
-            }
-        }
-    }
-    for (path, text) in rust().filter(|(path, _)| path != file!()) {
-        for named in text.split("`docs/").skip(1).filter_map(|rest| rest.split('`').next()) {
-            if !top().join("docs").join(named).exists() {
-                offenders.push(format!("{path}: docs/{named} is not there"));
             }
         }
     }

@@ -19,7 +19,7 @@ resume_member() {
 restore_members() {
     local machine token=restored-$EPOCHSECONDS
     for machine in 1 2 3; do kill_member $machine; done
-    for machine in 1 2 3; do on $machine "$(manual store/backup.md 'snapshot restore' | sed "s/restored-1/$token/")"; done
+    for machine in 1 2 3; do on $machine "$(manual runbooks/restore-store.md 'restore backup.db' | sed "s/restored-1/$token/")"; done
     for machine in 1 2 3; do start_member $machine; done
 }
 

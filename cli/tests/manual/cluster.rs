@@ -1,8 +1,8 @@
-//! The life of the cluster of `docs/store/production.md`: set-up, monitoring, membership changes, a lost quorum and a restore.
+//! The life of the cluster of `docs/store/production.md`: set-up, monitoring, membership changes and a restore.
 
 use regex::Regex;
 
-use super::page::{Machines, Page, Process, eventually, read};
+use super::page::{Machines, Page, Process, blocks, eventually, read};
 use crate::node::READY;
 
 /// The cluster, with the blocks that other pages refer back to.
@@ -98,33 +98,6 @@ fn troubleshoot(cluster: &Cluster) {
     let mut page = Page::open("runbooks/troubleshooting.md");
     assert!(cluster.machines.run(1, &page.next("doctor --config-file")).contains("cert-chain"));
     assert!(cluster.machines.run(1, &page.next("doctor --endpoints")).contains("cluster"));
-    let revision = "REVISION=$(etcdctl put scratch 1 -w fields | sed -n 's/^\"Revision\" : //p')";
-    let output = cluster.machines.run(1, &format!("{revision}\n{}", page.next("etcdctl compaction")));
-    assert!(output.contains("compacted revision"), "{output}");
-}
-
-/// Ends with all members stopped.
-fn recover(cluster: &mut Cluster) {
-    let (mut page, old) = (Page::open("recovery.md"), cluster.member("n2"));
-    cluster.members.remove(1);
-    let doctor = page.next("doctor");
-    cluster.machines.run(2, &format!("{doctor}truncate -s 100 /var/lib/fairlead/data/member/log/*.log"));
-    assert!(!cluster.machines.start(2, &doctor).succeeds());
-    cluster
-        .machines
-        .wait_until("ETCDCTL_ENDPOINTS=https://10.0.0.1:2379,https://10.0.0.3:2379 etcdctl endpoint health");
-    let mut repair = cluster.machines.start(2, &page.next("member repair"));
-    repair.wait_for_log("start the member now");
-    cluster.members.push(cluster.machines.start(2, &cluster.start));
-    assert!(repair.succeeds(), "{}", repair.stderr());
-    cluster.machines.wait_until("ETCDCTL_ENDPOINTS=https://10.0.0.2:2379 etcdctl endpoint health");
-    assert_eq!(cluster.get(2, "greeting"), "hello");
-    assert_ne!(cluster.member("n2"), old);
-    assert!(cluster.machines.run(1, "fairlead member recover").contains("nothing to recover"));
-
-    cluster.members.clear();
-    assert!(cluster.machines.run(1, &page.next("member recover")).contains("Continue from n1"));
-    assert!(cluster.machines.run(1, &page.next("--salvage")).contains("nothing that this member had is lost"));
 }
 
 fn change_members(cluster: &mut Cluster) {
@@ -162,7 +135,8 @@ fn change_members(cluster: &mut Cluster) {
     }
     assert!(fourth.succeeds(), "{}", fourth.stderr());
 
-    recover(cluster);
+    assert_eq!(cluster.member_list().len(), 3);
+    cluster.members.clear();
     let survivor = cluster.machines.start(1, &page.next("--force-new-cluster"));
     survivor.wait_for_log(READY);
     assert_eq!((cluster.member_list().len(), &*cluster.get(1, "greeting")), (1, "hello"));
@@ -183,7 +157,8 @@ fn the_production_cluster_is_set_up_monitored_changed_and_restored() {
 
     change_members(&mut cluster);
 
-    let restore = backup.next("snapshot restore");
+    let runbook = blocks(&read("docs/runbooks/restore-store.md"), "sh");
+    let restore = runbook.into_iter().find(|block| block.contains("restore backup.db")).unwrap();
     for machine in 1..=3 {
         cluster.machines.run(machine, &restore);
     }

@@ -71,6 +71,14 @@ fn the_configuration_page_matches_the_help_texts() {
 }
 
 #[test]
+fn each_runbook_repairs_the_store_that_it_describes() {
+    let arguments = ["tests/manual/runbooks.py", env!("CARGO_BIN_EXE_fairlead")];
+    let output = Command::new("python3").args(arguments).output().unwrap();
+    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    assert!(output.status.success(), "{stdout}{stderr}");
+}
+
+#[test]
 fn the_controller_page_quotes_the_example() {
     let compact = |code: &str| code.split_whitespace().collect::<String>();
     let example = compact(&read("client/examples/controller.rs"));

@@ -107,7 +107,7 @@ stop 1
 sha256sum n1$DATA/{cluster.json,server-token,pki/encryption-config.json} >keys.sum
 rejects 1 'fairlead server --data-dir new --restore backup.db --restore-keys cluster.json' 'under a newer token'
 [ -z "$(find new -type f)" ]
-on 1 "$(manual cluster/setup.md --restore)" &>>commands.log
+on 1 "$(manual runbooks/restore-cluster.md --restore-keys)" &>>commands.log
 sha256sum --quiet --check keys.sum
 [ ! -e n1/var/lib/fairlead/server ]
 cp cluster.json n1$DATA

@@ -1,4 +1,4 @@
-# docs/store/monitoring.md: Prometheus, in the cluster, scrapes node-exporter, every node and the control plane.
+# docs/cluster/monitoring.md: Prometheus, in the cluster, scrapes node-exporter, every node and the control plane.
 # $MANIFEST runs the two images below, Prometheus on n1, and has the Service prometheus-server.
 step 'images of the installed programs'
 archives=()
@@ -12,7 +12,7 @@ for name in prometheus prometheus-node-exporter; do
 done
 
 step 'three nodes'
-first_server "${archives[@]}" $(sed -n 's/^FAIRLEAD_ARGS=//p' "$TESTS/../../../docs/store/monitoring.md")
+first_server "${archives[@]}" $(sed -n 's/^FAIRLEAD_ARGS=//p' "$TESTS/../../../docs/cluster/monitoring.md")
 add_agents "${archives[1]}"
 on 1 'kubectl apply -f "$MANIFEST"' >/dev/null
 address=$(on 1 'kubectl get service prometheus-server -o jsonpath={.spec.clusterIP}')

@@ -95,7 +95,7 @@ rm -r n1/var/lib/*
 cp outside/cluster.json .
 profile[1]="export KUBECONFIG=$DATA/admin.kubeconfig"
 boot 1
-on 1 "$(manual cluster/setup.md --restore)" &>>commands.log
+on 1 "$(manual runbooks/restore-cluster.md --restore-keys)" &>>commands.log
 start 1 'fairlead server'
 logs 1 'the server is ready'
 prints 1 'kubectl get secret precious -o jsonpath={.data.value}' "$encoded"

@@ -18,7 +18,7 @@ eventually prints 1 'kubectl get secrets -l after=upgrade -o name' secret/placed
 step 'the backup, on an empty disk'
 for machine in 1 2; do stop $machine; done
 rm -r n1/var/lib/fairlead
-on 1 "$(manual cluster/setup.md --restore)" 2>restore.log
+on 1 "$(manual runbooks/restore-cluster.md --restore-keys)" 2>restore.log
 start 1 'fairlead server --disable-agent'
 logs 1 'the server is ready'
 prints 1 'kubectl get secret precious -o jsonpath={.data.key} | base64 -d' value

@@ -5,7 +5,7 @@ export S3_ENDPOINT=http://10.0.0.254:18760 AWS_EC2_METADATA_DISABLED=true MOMENT
 readonly ID=id-of-the-key SECRET=secret-of-the-key
 readonly KEY="S3_ACCESS_KEY=$ID S3_SECRET_KEY=$SECRET"
 CLIENT="$KEY; $(manual $PAGE 'snapshot ls' | grep ^export) AWS_ALLOW_HTTP=true"
-RESTORE=$(manual $PAGE --restore)
+RESTORE=$(manual runbooks/restore-cluster.md --to-time)
 encoded=$(printf only-in-a-secret | base64)
 
 # The operator works on the agent n4, which survives.
@@ -88,7 +88,7 @@ for machine in 1 2 3; do power_off $machine; done
 rm -r n[123] single-*
 for machine in 1 2 3; do boot $machine; configure $machine; done
 on 4 "$CLIENT; $(manual $PAGE 'snapshot ls')" &>>commands.log
-operator "$(manual $PAGE 'snapshot changes')" >changes.txt
+operator "$(manual runbooks/restore-cluster.md 'snapshot changes')" >changes.txt
 tail -n 1 changes.txt | grep -q DELETE
 # The first PUT has created the namespace.
 marked=$(awk '$3 == "PUT" && ++count == 2 { print $1 }' changes.txt)
@@ -139,7 +139,7 @@ eventually prints 4 'kubectl logs survivor' survivor
 [ "$(process survivor)" = "$survivor" ]
 
 step 'three servers again, on a new timeline'
-on 4 "$(manual $PAGE 'delete node')" >/dev/null
+on 4 "$(manual runbooks/restore-cluster.md 'delete node')" >/dev/null
 join_servers
 eventually prints 2 'fairlead secrets-encrypt status' 'Encryption: enabled Active key: key-2 Secrets not under it: 0 Rotation: none'
 eventually has_timelines 2

@@ -74,7 +74,7 @@ profile_of_server=${profile[1]}
 profile=()
 boot 1
 restore_began=$(date +%s)
-on 1 "$(manual cluster/setup.md --restore)" &>>backup.log
+on 1 "$(manual runbooks/restore-cluster.md --restore-keys)" &>>backup.log
 start_node 1 'fairlead server'
 logs 1 'the server is ready'
 profile[1]=$profile_of_server

@@ -33,6 +33,6 @@ prints 3 'ETCDCTL_ENDPOINTS=https://$IP:2379 etcdctl member list | cut -d, -f3,6
 step 'a restore'
 for machine in 1 2 3; do signal TERM $machine; done
 for machine in 1 2 3; do exits_with $machine 143; done
-for machine in 1 2 3; do on $machine "$(manual store/backup.md 'snapshot restore')" &>>backup.log; done
+for machine in 1 2 3; do on $machine "$(manual runbooks/restore-store.md 'restore backup.db')" &>>backup.log; done
 start_members
 for machine in 1 2 3; do get $machine greeting hello; get $machine later ''; done

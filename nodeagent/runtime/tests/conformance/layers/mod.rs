@@ -133,7 +133,8 @@ pub(crate) async fn generated_layers_unpack_alike(f: Fixture) {
     println!("layers: {seeds} seeds and {paths} paths without a difference");
 }
 
-/// The table in `docs/reference/kubernetes-compatibility.md`: layers, a path, and its mode and group here and with containerd.
+/// The table in `docs/reference/kubernetes-compatibility.md`: layers, a path, and its mode and group here and
+/// with containerd.
 pub(crate) async fn unusual_layers_differ_as_documented(f: Fixture) {
     let (file, directory) = (|path| Member::new(Regular, path), |path| Member::new(Directory, path));
     let link = |kind, path, target: &str| Member { link: target.into(), mode: 0o600, ..Member::new(kind, path) };
