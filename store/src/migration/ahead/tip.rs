@@ -5,21 +5,31 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use fairlead_proto::etcd::mvccpb::KeyValue;
+use fairlead_proto::served::etcdserverpb as pb;
+use prost::Message;
 
 use crate::engine::Family;
 use crate::migration::backend::Backend;
 use crate::migration::buckets::{self, ours};
+use crate::migration::directory::failed;
 use crate::migration::entries::Converter;
 use crate::migration::roster::Roster;
 use crate::migration::{Error, Replica};
-use crate::mvcc::Revision;
+
+/// The newest change after the compact revision.
+struct Change {
+    revision: i64,
+    key: Bytes,
+    /// A delete has none.
+    record: Option<Bytes>,
+}
 
 /// What etcd's database says at one moment.
 pub(super) struct Tip {
     pub(super) index: u64,
     compact_revision: i64,
-    /// The newest version after the compact revision; a delete has no record.
-    last: Option<(Revision, Option<Bytes>)>,
+    last: Option<Change>,
     auth_revision: Option<Bytes>,
     /// Only from etcd 3.6 on are these reliable.
     members: Option<Roster>,
@@ -31,10 +41,11 @@ impl Tip {
         let (index, compact_revision) = (backend.consistent_index, backend.compact_revision);
         let mut last = None;
         for row in backend.versions_from(&[u8::MAX])? {
-            let (key, record) = row?;
-            let parsed = buckets::parse_revision_key(&key);
-            let (revision, is_delete) = parsed.ok_or_else(|| Error::malformed(buckets::KEY, &key))?;
-            last = (revision.main > compact_revision).then_some((revision, (!is_delete).then_some(record)));
+            let (row, record) = row?;
+            let parsed = buckets::parse_revision_key(&row).zip(KeyValue::decode(record.clone()).ok());
+            let ((at, is_delete), version) = parsed.ok_or_else(|| Error::malformed(buckets::KEY, &row))?;
+            let change = Change { revision: at.main, key: version.key, record: (!is_delete).then_some(record) };
+            last = (at.main > compact_revision).then_some(change);
         }
         let mut auth_revision = None;
         backend.scan(buckets::AUTH, |key, value| {
@@ -62,7 +73,7 @@ impl Tip {
     }
 
     fn difference(&self, replica: &Replica) -> Result<Option<&'static str>, Error> {
-        let revision = self.last.as_ref().map_or(self.compact_revision, |(last, _)| last.main).max(1);
+        let revision = self.last.as_ref().map_or(self.compact_revision, |last| last.revision).max(1);
         let is_level = replica.applied().index == self.index;
         if revision > replica.revision() || (is_level && revision != replica.revision()) {
             return Ok(Some("the revision"));
@@ -71,10 +82,11 @@ impl Tip {
         if is_level && self.compact_revision < replica.compact_revision() {
             return Ok(Some("the compact revision"));
         }
-        if let Some((at, record)) = self.last.as_ref().filter(|(at, _)| at.main > replica.compact_revision())
-            && replica.mvcc.read(|view| view.version(*at)).ok().as_ref() != Some(record)
-        {
-            return Ok(Some("the last write"));
+        if let Some(last) = self.last.as_ref().filter(|last| last.revision >= replica.compact_revision()) {
+            let request = pb::RangeRequest { key: last.key.clone(), revision: last.revision, ..Default::default() };
+            if replica.range(&request).map_err(failed)?.kvs.first().map(|kv| &kv.0) != last.record.as_ref() {
+                return Ok(Some("the last write"));
+            }
         }
         if replica.provenance.reconfigured > self.index {
             return Ok(None);

@@ -142,7 +142,10 @@ async fn kill_at_each_step_loses_nothing_and_keeps_the_converted_state() {
 async fn each_doubt_makes_the_start_import_in_full_and_say_why() {
     let Some(etcd) = real_etcd() else { return };
     let (mut server, mut other) = (Server::alone(), Server::alone());
-    let put = async |server: &Server, value: &'static str| server.client().put(kv::put("/k", value)).await.unwrap();
+    // The state keeps a large value in another place than a small one.
+    let large = |value: &str| value.repeat(1000);
+    let put =
+        async |server: &Server, value: &'static str| server.client().put(kv::put("/k", large(value))).await.unwrap();
     tokio::join!(server.start(&etcd), other.start(&etcd));
     populate(&server.client(), "/keys", true).await;
     terminate(convert(&other).await).await;
@@ -156,6 +159,8 @@ async fn each_doubt_makes_the_start_import_in_full_and_say_why() {
         server.stop(Signal::TERM).await;
         copy(&server, "data", value).await;
     }
+    // So that the last write is applied from the WAL.
+    copy(&server, "older/member/snap/db", "data/member/snap/db").await;
     terminate(convert(&server).await).await;
     copy(&server, "data/member.ahead", "ahead").await;
     copy(&server, other.path("data/member.ahead").to_str().unwrap(), "foreign").await;
@@ -190,7 +195,7 @@ async fn each_doubt_makes_the_start_import_in_full_and_say_why() {
         let logged = server.log();
         assert!(logged.contains(reason) && logged.contains(IN_FULL) == (reason != ADOPTED), "{reason}: {logged}");
         let found = server.client().range(kv::key("/k")).await.unwrap().kvs;
-        assert_eq!(found.first().map(|kv| &kv.value[..]), value.map(str::as_bytes), "{reason}");
+        assert_eq!(found.first().map(|kv| kv.value.clone()), value.map(|it| large(it).into()), "{reason}");
         assert!(!server.path("data/member.ahead").exists());
         server.stop(Signal::KILL).await;
     }
