@@ -41,7 +41,7 @@ scripts/configure-cargo.sh "$(CARGO_TARGET_DIR)"
 . scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
 endef
 
-.PHONY: help setup demo test store-demo store-test test-all conformance machines vm network ingress opensearch s3 trial patroni back compose helm kubeadm kube-storage lint compat store build pgo dist distcheck verify fix proof fuzz
+.PHONY: help setup demo test store-demo store-test test-all conformance machines vm network ingress opensearch s3 trial patroni move back compose helm kubeadm kube-storage lint compat store build pgo dist distcheck verify fix proof fuzz
 
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
@@ -121,6 +121,12 @@ patroni: ## Patroni and PostgreSQL elect a leader and fail over through the JSON
 	@$(call prepare,build,debug)
 	$(call dev_build,fairlead)
 	FAIRLEAD_BIN="$(BINARY)" scripts/patroni.sh $(ARGS)
+
+move: ## three etcd members move under kube-apiserver with a pause of at most 5 s; SIZE=2048 MiB, FAIRLEAD_BIN=FILE skips the build
+	@export FAIRLEAD_KUBERNETES_BIN=$${FAIRLEAD_KUBERNETES_BIN:-$(KUBERNETES_BIN)}
+	scripts/setup.sh test
+	[ -n "$${FAIRLEAD_BIN:-}" ] || $(MAKE) --no-print-directory store
+	scripts/move.py --binary "$${FAIRLEAD_BIN:-bin/etcd}" --size $(or $(SIZE),2048) $(ARGS)
 
 back: ## three members go back to etcd under kube-apiserver, then again with kills at each step; SIZE=100 MiB, FAIRLEAD_BIN=FILE skips the build
 	@export FAIRLEAD_KUBERNETES_BIN=$${FAIRLEAD_KUBERNETES_BIN:-$(KUBERNETES_BIN)}

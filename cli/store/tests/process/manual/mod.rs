@@ -16,6 +16,7 @@ listen-peer-urls: http://$IP:2380
 initial-advertise-peer-urls: http://$IP:2380
 initial-cluster: default=http://$IP:2380
 unsafe-no-fsync: true
+bcrypt-cost: 4
 END";
 
 fn single_machine() -> Machines {
@@ -33,8 +34,12 @@ fn an_etcd_data_directory_is_imported_with_the_same_hash() {
     machines.run(1, "etcdctl put greeting hello");
     let hash = format!("REVISION=2\n{}", page.next("hashkv"));
     let before = machines.run(1, &hash);
+    let store = page.next("fairlead store");
+    let ahead = machines.start(1, &page.next("fairlead import-ahead"));
+    ahead.wait_for_log("ready for the switch");
     drop(etcd);
-    let member = machines.start(1, &page.next("fairlead store"));
+    let member = machines.start(1, &store);
+    member.wait_for_log("using the state that was converted ahead");
     member.wait_for_log(READY);
     assert_eq!(machines.run(1, &hash), before);
     machines.run(1, "test -d /var/lib/etcd/member.etcd");
