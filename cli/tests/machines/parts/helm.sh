@@ -125,7 +125,7 @@ step 'three members do not share a node by default; a cluster of one, without TL
 helm install lone-etcd packaging/helm/fairlead-store --set image.repository="$REPOSITORY",image.tag="$TAG",tls.enabled=false,auth.enabled=false &>>manual.log
 eventually eval 'is "$(kubectl get pods -o jsonpath={..phase} | xargs -n 1 | sort | xargs)" "Pending Pending Running"'
 kubectl get events | grep anti-affinity >/dev/null
-helm upgrade lone-etcd packaging/helm/fairlead-store --reuse-values --set members=1 &>>manual.log
+helm upgrade lone-etcd packaging/helm/fairlead-store --reuse-values --set members=1 --no-hooks &>>manual.log
 eventually kubectl exec lone-etcd-0 -- etcd pod found --timeout=5s
 eventually ctl lone-etcd-0 put key value
 helm uninstall lone-etcd --wait &>>manual.log

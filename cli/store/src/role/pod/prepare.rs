@@ -69,7 +69,8 @@ async fn step(settings: &Settings, size: usize, installed: usize) -> Result<bool
             Ok(false)
         }
         Shrink::Unsafe => bail!(
-            "the cluster shrinks to {size} only while it has a quorum, and all pods that stay are healthy voters. Now {}",
+            "the cluster shrinks to {size} only while it has a quorum, and all pods that stay are healthy voters. If it was \
+             never founded, upgrade with --no-hooks. Now {}",
             seen.describe(settings)
         ),
     }
