@@ -75,6 +75,8 @@ class Process:
         self.log = log
         with open(log, "w") as file:
             options = {"stdin": subprocess.DEVNULL, "stdout": file, "stderr": file, "cwd": log.parent}
+            # In a session of its own, or the kernel would resume a paused one when the caller's shell exits.
+            options["start_new_session"] = True
             self.child = subprocess.Popen([str(word) for word in command], env=ENVIRONMENT | variables, **options)
 
     def text(self):
@@ -107,21 +109,26 @@ class Cluster:
 
     def prepare(self):
         if self.secure:
-            for words in ("init", "client admin", *(f"member {it} --hosts 127.0.0.1" for it in ("etcd", "trial"))):
+            hosts = {"etcd": "127.0.0.1", "trial": "127.0.0.1", "elsewhere": "127.0.0.2"}
+            for words in ("init", "client admin", "client load", *(f"member {it} --hosts {hosts[it]}" for it in hosts)):
                 subprocess.run([self.program, "certs", *words.split()], cwd=self.directory, check=True, capture_output=True)
         self.start(0, 1, 2)
         # Random bytes, so that nothing compresses them.
         for number in range(max(250, self.mebibytes * 4)):
             self.put(0, f"/loaded/{number}", os.urandom(min(MEBIBYTE // 4, self.mebibytes * MEBIBYTE // 250)))
         if self.secure:
-            for words in ("user add root:secret", "role add root", "user grant-role root root", "auth enable"):
+            users = [(f"user add {it}:secret", f"role add {it}", f"user grant-role {it} {it}") for it in ("root", "load")]
+            for words in (*users[0], *users[1], "role grant-permission load --prefix readwrite /fairlead-chaos/", "auth enable"):
                 expect(self.etcdctl(words) is not None, f"etcdctl {words} has failed")
             self.flags.append("--user=root:secret")
         # After a restart a member has only the entries since its snapshot.
+        self.restart()
+        self.before = until(self.member_list, "the members")
+
+    def restart(self):
         for number in range(3):
             self.members[number].kill()
             self.start(number)
-        self.before = until(self.member_list, "the members")
 
     def spawn(self, name, command, **variables):
         self.processes.append(Process(command, self.directory / f"{name}-{len(self.processes)}.log", **variables))
@@ -180,14 +187,16 @@ class Cluster:
 
     def chaos(self, seconds):
         endpoints = ",".join(self.urls[:3])
-        flags = [f"--endpoints={endpoints}", *self.flags, f"--for={seconds}s", "--rate=100", "--out=reports"]
+        # The load's user is its certificate's, because a killed member forgets its tokens.
+        identity = ["--cacert=ca.crt", "--cert=load.crt", "--key=load.key"]
+        flags = [f"--endpoints={endpoints}", *identity, f"--for={seconds}s", "--rate=100", "--out=reports"]
         return self.spawn("chaos", [self.program, "chaos", "run", *flags])
 
-    def trial(self, seconds, prefix=(), **variables):
+    def trial(self, seconds, prefix=(), identity="trial", **variables):
         flags = f"""--yes --endpoints={self.urls[0]} --initial-advertise-peer-urls={self.urls[6]} --data-dir=trial --out=reports
             --for={seconds}s --interval=3s""".split()
         if self.secure:
-            flags += ["--peer-cert-file=trial.crt", "--peer-key-file=trial.key", "--peer-trusted-ca-file=ca.crt"]
+            flags += [f"--peer-cert-file={identity}.crt", f"--peer-key-file={identity}.key", "--peer-trusted-ca-file=ca.crt"]
         return self.spawn("trial", [*prefix, self.program, "trial", *flags, *self.flags], **variables)
 
     def is_as_before(self):
@@ -232,6 +241,8 @@ def equal(cluster):
         trial.ends(0, "Snapshots ")
     # etcd's own bugs under kills are not the subject here.
     expect(chaos.child.wait(timeout=240) in (0, 1, 3), chaos.text())
+    succeeded, *others = map(int, re.findall(r"(\d+) succeeded, (\d+) failed, (\d+) unknown", chaos.text())[-1])
+    expect(succeeded > max(1000, 2 * sum(others)), f"too little of the load has succeeded:\n{chaos.text()}")
     entries, rounds = (int(re.search(rf"{name} +(\d+)", trial.text())[1]) for name in ("Entries applied", "Comparisons"))
     expect(entries >= 1000 and rounds >= 3 and sum(compactions) >= 5 and sum(changes) >= 10, f"too little:\n{trial.text()}")
     cluster.is_as_before()
@@ -324,6 +335,63 @@ def needed(cluster):
     cluster.is_as_before()
 
 
+def certificates(cluster):
+    """Both sides check the other's certificate and address."""
+
+    def is_served(identity):
+        context = ssl.create_default_context(cafile=cluster.directory / "ca.crt")
+        if identity:
+            context.load_cert_chain(cluster.directory / f"{identity}.crt", cluster.directory / f"{identity}.key")
+        connection = http.client.HTTPSConnection("127.0.0.1", cluster.ports[6], timeout=10, context=context)
+        with contextlib.closing(connection), contextlib.suppress(OSError):
+            connection.request("GET", "/version")
+            return json.load(connection.getresponse())["etcdserver"] == cluster.version
+        return False
+
+    cluster.trial(60, identity="elsewhere").ends(4, "does not respond as an etcd peer")
+    trial = cluster.trial(60)
+    trial.shown("equal on")
+    served = [is_served(identity) for identity in ("etcd", "elsewhere", None)]
+    expect(served == [True, False, False], f"served: {served}")
+    trial.child.send_signal(signal.SIGHUP)
+    trial.ends(130)
+    cluster.is_as_before()
+
+
+def damaged(cluster):
+    """Without its log the trial cleans up, and so it does after the command that it has printed."""
+    for remove_log in (True, False):
+        trial = cluster.trial(60)
+        trial.shown("equal on")
+        trial.kill()
+        if remove_log:
+            for file in (cluster.directory / "trial/trial.data/log").iterdir():
+                file.unlink()
+        else:
+            command = re.search(r"  (id=.*)", trial.text())[1].replace("--user=root", "--user=root:secret")
+            subprocess.run(["sh", "-c", command], env=ENVIRONMENT, check=True, capture_output=True)
+        cluster.trial(60).ends(3, "cannot open the trial's log" if remove_log else "has removed the trial's member")
+        cluster.is_as_before()
+
+
+def behind(cluster):
+    """A trial that has missed a part of the log takes a second snapshot. Hashes are also equal after a compaction of everything."""
+    trial = cluster.trial(60)
+    trial.shown("equal on")
+    trial.kill()
+    chaos = cluster.chaos(12)
+    chaos.ends(0)
+    cluster.restart()
+    trial = cluster.trial(15)
+    trial.shown("equal on")
+    for change in ("del /loaded/9", "del --from-key /"):
+        revision = json.loads(cluster.etcdctl(f"{change} -w json"))["header"]["revision"]
+        expect(cluster.etcdctl(f"compact {revision}") is not None, "the compaction has failed")
+        trial.shown(f"equal on 3 members at revision {revision}:")
+    trial.ends(0, "Snapshots ")
+    cluster.is_as_before()
+
+
 def snapshot_pause(cluster, is_machine, defragments):
     """Pauses the trial while the leader sends its snapshot, and measures the longest wait for a put at the leader and a follower."""
     leader, transfer = cluster.leader(), cluster.directory / "trial/trial.data/snapshots/transfer"
@@ -369,7 +437,10 @@ def measurement(is_machine, defragments):
     return lambda cluster: snapshot_pause(cluster, is_machine, defragments)
 
 
-SECURE = {it.__name__.replace("_", "-"): it for it in (equal, planted, killed, paused, full_disk, promoted, needed)}
+SECURE = {
+    it.__name__.replace("_", "-"): it
+    for it in (equal, planted, killed, paused, full_disk, promoted, needed, certificates, damaged, behind)
+}
 MEASURED = {
     f"snapshot-{what}{suffix}": measurement(what == "machine", bool(suffix))
     for what in ("process", "machine")

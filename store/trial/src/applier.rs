@@ -176,3 +176,41 @@ impl Applier {
         tokio::time::timeout(CLOSE_TIMEOUT, closing).await.ok();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use fairlead_etcdfile::raftpb::Entry;
+
+    use super::*;
+    use crate::follower::{Follower, Inbox, create_log};
+    use crate::shared::testing::{self, LEADER, ME};
+    use crate::wire::{self, Message};
+
+    #[tokio::test]
+    async fn unknown_entry_stops_the_trial_but_not_the_acknowledgements() {
+        let (shared, _directory) = testing::shared();
+        std::fs::create_dir(shared.directory.log()).unwrap();
+        create_log(Arc::clone(&shared.directory)).await.unwrap();
+        let (follower, (inbox, received)) = (Follower::open(Arc::clone(&shared)).unwrap(), Inbox::new());
+        let (sender, mut responses) = tokio::sync::mpsc::channel(8);
+        shared.lock().streams.insert(LEADER, sender);
+        let applying = tokio::spawn(Applier::new(Arc::clone(&shared), follower.log.clone()).run());
+        tokio::spawn(follower.run(received));
+        let mut acknowledged = async |index: u64, data: &'static [u8]| {
+            let entries = vec![Entry { term: 1, index, data: data.into(), ..Entry::default() }];
+            let head = Message { kind: wire::APPEND, to: ME, from: LEADER, term: 1, entries, ..Message::default() };
+            let log_term = u64::from(index > 1);
+            inbox.deliver(Message { log_term, index: index - 1, commit: index, ..head }, None).await;
+            let response = Message::parse(responses.recv().await.unwrap().slice(8..)).unwrap();
+            assert_eq!((response.index, response.reject), (index, false));
+        };
+        acknowledged(1, b"").await;
+        shared.applied(1).await;
+        // Field 12 of `InternalRaftRequest`, which no release has.
+        acknowledged(2, b"\x62\x00").await;
+        applying.await.unwrap();
+        let reason = shared.lock().stop_reason.clone().unwrap();
+        assert!(reason.contains("entry 2") && shared.progress().applied == Some(1), "{reason}");
+        acknowledged(3, b"").await;
+    }
+}

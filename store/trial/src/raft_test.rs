@@ -108,4 +108,20 @@ proptest! {
     fn fuzz_target_holds_on_random_scripts(script in prop::collection::vec(any::<u8>(), 0..400)) {
         crate::fuzzing::peer(&script);
     }
+
+    #[test]
+    fn fuzz_target_holds_on_damaged_streams(flips in prop::collection::vec((any::<usize>(), any::<u8>()), 1..4)) {
+        let to_target = |kind, previous| Message { to: 1, ..message(kind, 2, 2, previous) };
+        let snapshot = Snapshot::encode(LogId { term: 2, index: 9 }, &[2], &[1]);
+        let messages = [
+            Message { entries: vec![entry(1, 1), entry(2, 2)], commit: 1, ..to_target(wire::APPEND, (0, 0)) },
+            Message { snapshot, ..to_target(wire::SNAPSHOT, (0, 0)) },
+            Message { entries: vec![entry(2, 10)], commit: 10, ..to_target(wire::APPEND, (2, 9)) },
+            Message { context: TRANSFER.into(), term: 3, ..to_target(wire::VOTE, (2, 10)) },
+        ];
+        let mut stream: Vec<u8> = messages.iter().flat_map(Message::frame).collect();
+        let length = stream.len();
+        flips.into_iter().for_each(|(at, bits)| stream[at % length] ^= bits);
+        crate::fuzzing::peer(&stream);
+    }
 }

@@ -107,6 +107,7 @@ impl Comparer<'_> {
                     "member {} has revision {theirs}, but the same entries give Fairlead {revision}",
                     member.label
                 ));
+                differences.push(agreement_at(&members, theirs).await);
                 differences.push(locate::describe(self.applier, member, theirs).await);
             }
         }
@@ -158,7 +159,11 @@ impl Comparer<'_> {
         // Without a live key etcd also hashes versions that it is about to delete, so the versions are compared themselves.
         if !local.has_keys && compact_revision > 0 {
             for member in members {
-                differences.extend(locate::first_difference(self.applier, member, revision).await?);
+                if let Some(difference) = locate::first_difference(self.applier, member, revision).await? {
+                    differences.push(difference);
+                    differences.push(agreement_at(members, revision).await);
+                    break;
+                }
             }
             return Ok(());
         }
@@ -194,6 +199,18 @@ fn agreement<T: PartialEq>(seen: &[Option<T>]) -> &'static str {
         (true, false) => "it is unknown whether all of etcd's members agree",
         (false, _) => "etcd's members disagree among themselves",
     }
+}
+
+/// [`agreement`] of the members' hashes at `revision`. Those from another compact revision than the first cannot be compared.
+async fn agreement_at(members: &[Member], revision: i64) -> String {
+    let (mut hashes, mut compacted) = (Vec::new(), None);
+    for member in members {
+        let hashed = member.client.clone().with_read_timeout(HASH_TIMEOUT).hash_kv(revision).await.ok();
+        hashes.push(
+            hashed.filter(|it| *compacted.get_or_insert(it.compact_revision) == it.compact_revision).map(|it| it.hash),
+        );
+    }
+    format!("at revision {revision}, {}", agreement(&hashes))
 }
 
 async fn wait_for(member: &Member, index: u64) -> Result<(), String> {

@@ -56,6 +56,9 @@ fn check_text(text: &str) -> anyhow::Result<Findings> {
         let invalid = match parse(form, &settings) {
             Ok(Request::Serve(serve)) => {
                 findings.notes.extend(serve.notices.iter().filter_map(ignored));
+                if findings.rejected.is_empty() {
+                    findings.notes.push(format!("Fairlead accepts the {} settings in etcd's file", settings.len()));
+                }
                 return Ok(findings);
             }
             Ok(_) => anyhow::bail!("its flags start no member"),
@@ -156,16 +159,18 @@ mod tests {
 
     #[test]
     fn every_rejected_and_ignored_setting_is_named_in_each_form() {
-        let pod = "apiVersion: v1\nspec:\n  containers:\n  - command: [etcd, --snapshot-count, many, --name=a, --metrics=all,\n      \
+        let pod = "apiVersion: v1\nspec:\n  containers:\n  - command: [etcd, --snapshot-count, many, --name=a, --max-txn-ops=all,\n      \
                    --backend-batch-limit=5]\n";
         let variables =
-            "# comment\nETCD_SNAPSHOT_COUNT=\"many\"\nETCD_NAME=a\nETCD_METRICS=all\nETCD_BACKEND_BATCH_LIMIT=5\n";
-        for text in [pod, variables, "---\nsnapshot-count: many\nname: a\nmetrics:\n  all\nbackend-batch-limit: 5\n"] {
+            "# comment\nETCD_SNAPSHOT_COUNT=\"many\"\nETCD_NAME=a\nETCD_MAX_TXN_OPS=all\nETCD_BACKEND_BATCH_LIMIT=5\n";
+        for text in
+            [pod, variables, "---\nsnapshot-count: many\nname: a\nmax-txn-ops:\n  all\nbackend-batch-limit: 5\n"]
+        {
             let Findings { rejected, notes } = check_text(text).unwrap();
             let has =
                 |lines: &[String], name| lines.iter().any(|it| it.to_lowercase().replace('_', "-").contains(name));
             assert!(
-                rejected.len() == 2 && has(&rejected, "snapshot-count") && has(&rejected, "metrics"),
+                rejected.len() == 2 && has(&rejected, "snapshot-count") && has(&rejected, "max-txn-ops"),
                 "{rejected:?}"
             );
             assert!(notes.len() == 1 && has(&notes, "backend-batch-limit"), "{notes:?}");
