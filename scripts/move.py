@@ -329,9 +329,7 @@ def move(stage):
     for member, command in zip(members, commands):
         if not member.process.has_logged("using the state that was converted ahead") or command.child.poll() != 0:
             found.append(f"{member.name} has imported in full, or import-ahead has not exited")
-    # After a rolling move, the last member catches up while the others serve.
-    needed = members[:2] if settings.rolling else members
-    found += [f"{it.name} has needed a snapshot" for it in needed if it.process.has_logged("receiving a snapshot")]
+    found += [f"{it.name} has needed a snapshot" for it in members if it.process.has_logged("receiving a snapshot")]
     now = members[0].revision()
     hashes = [member.hash(now) for member in members if member.revision() >= now]
     if len(set(hashes)) != 1:

@@ -26,7 +26,7 @@ use super::storage::answers::Answers;
 use super::storage::log_store::LogStore;
 use super::storage::observed::Observed;
 use super::storage::receiving::Inbox;
-use super::storage::retention::Retention;
+use super::storage::retention::{Hold, Retention};
 use super::storage::snapshot::Exporter;
 use super::storage::state_dir::StateDir;
 use super::storage::state_machine::StateMachine;
@@ -277,10 +277,18 @@ pub(crate) async fn start_with(
     tasks.spawn_boxed(failover::run(Arc::clone(&node.leadership)));
     tasks.spawn_boxed(reads::run(Arc::clone(&node.reads), shutdown.clone()));
     tasks.spawn_boxed(upgrade::run(Arc::clone(&node.writes), shutdown.clone()));
-    tasks.spawn_boxed(Retention::new(config, opened.log.clone(), catch_up).run(Arc::clone(&replica), shutdown.clone()));
+    let is_moving = is_moving(config, replica.tables.members.clone(), incarnations);
+    let retention = Retention::new(config, opened.log.clone(), catch_up, is_moving);
+    tasks.spawn_boxed(retention.run(Arc::clone(&replica), shutdown.clone()));
     tasks.spawn_boxed(watchdog::watch_engine(opened.state, Arc::clone(&end), shutdown.clone()));
     tasks.spawn_boxed(watchdog::watch(replica, end, shutdown));
     Ok(Running { handle: Handle(Arc::new(node)), exporter, tasks, log: opened.log })
+}
+
+/// Whether a member has yet to move from etcd, or to catch up after that. A snapshot for it could stop writes for minutes.
+fn is_moving(config: &Config, members: Members, incarnations: Incarnations) -> Hold {
+    let is_imported = crate::data_dir::is_present(&config.data_dir.join("member.etcd"));
+    Box::new(move || is_imported && members.roster().seats.keys().any(|id| incarnations.of(*id).is_none()))
 }
 
 /// Builds each part from those below it.

@@ -18,7 +18,6 @@ use super::Replica;
 use super::catch_up::CatchUp;
 use crate::config::Config;
 use crate::log::Log;
-use crate::member::version;
 use crate::raft::base::types::{LogId, TypeConfig};
 
 /// What is kept of a log that has become too long: followers that lag are spared a snapshot by that much.
@@ -40,11 +39,16 @@ pub(crate) struct Retention {
     entries_kept: u64,
     bytes_max: u64,
     catch_up: Arc<CatchUp>,
+    is_held: Hold,
 }
 
+/// Whether nothing is to be purged for now, up to [`CATCH_UP_FACTOR`].
+pub(crate) type Hold = Box<dyn Fn() -> bool + Send + Sync>;
+
 impl Retention {
-    pub(crate) fn new(config: &Config, log: Log, catch_up: Arc<CatchUp>) -> Self {
-        Self { log, entries_kept: config.snapshot_catchup_entries, bytes_max: config.log_retained_bytes_max, catch_up }
+    pub(crate) fn new(config: &Config, log: Log, catch_up: Arc<CatchUp>, is_held: Hold) -> Self {
+        let (entries_kept, bytes_max) = (config.snapshot_catchup_entries, config.log_retained_bytes_max);
+        Self { log, entries_kept, bytes_max, catch_up, is_held }
     }
 
     /// Has the log purged whenever it is too long, until `shutdown`.
@@ -98,10 +102,7 @@ impl Retention {
         let surplus = surplus?;
         let bytes_max = self.bytes_max.saturating_mul(CATCH_UP_FACTOR);
         if self.log.excess(bytes_max, self.bytes_max / KEPT).is_none() {
-            // An import leaves this version until every member has moved from etcd. Those that have not, or that wait for a
-            // majority to move, lag, and a snapshot for them would stop writes for as long as it takes.
-            let is_moving = replica.tables.members.cluster_version() == version::OPERATIONS;
-            return (!is_moving).then(|| limit.map_or(surplus, |limit| limit.min(surplus)));
+            return (!(self.is_held)()).then(|| limit.map_or(surplus, |limit| limit.min(surplus)));
         }
         if self.catch_up.abandon_below(surplus) {
             tracing::warn!(target: "raft", bytes_max, "a member receives the log more slowly than it is written; it will need another snapshot");

@@ -219,6 +219,23 @@ async fn command_that_hangs_delays_the_start_for_a_bounded_time_and_leaves_nothi
 }
 
 #[tokio::test]
+async fn command_gives_its_space_back_before_etcd_lacks_any() {
+    let Some(etcd) = real_etcd() else { return };
+    let mut server = Server::alone();
+    server.start(&etcd).await;
+    server.stop(Signal::TERM).await;
+    let mut running = convert(&server).await;
+    // A sparse end makes the database as large as the disk.
+    let disk = rustix::fs::statvfs(server.path("data")).unwrap();
+    let database = File::options().write(true).open(server.path("data/member/snap/db")).unwrap();
+    database.set_len(disk.f_blocks * disk.f_frsize).unwrap();
+    assert_eq!(tokio::time::timeout(PATIENCE, running.wait()).await.unwrap().unwrap().code(), Some(1));
+    assert!(log(&server).contains("MiB free, and needs") && !server.path("data/member.ahead").exists());
+    let errors = output(&mut command(&server)).await.unwrap_err();
+    assert!(errors.contains("MiB free, and needs") && !errors.contains("converting"), "{errors}");
+}
+
+#[tokio::test]
 async fn snapshot_from_etcds_leader_is_converted_again_or_imported_in_full() {
     let Some(etcd) = real_etcd() else { return };
     let mut servers = Server::cluster(3);

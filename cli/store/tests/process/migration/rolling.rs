@@ -69,10 +69,7 @@ async fn members_move_one_at_a_time_and_back_by_snapshot_without_losing_a_write(
         for server in &mut servers[..=moved] {
             server.ready().await;
             assert!(eventually(async || server.log().contains(ACCEPTED)).await);
-            // The log is no longer kept for the last member once it has started.
-            if moved == 1 {
-                assert_no_snapshot(server);
-            }
+            assert_no_snapshot(server);
         }
         if moved == 1 {
             let client = servers[2].client();
