@@ -183,7 +183,8 @@ class Cluster:
 
     def promote(self):
         learners = [line.split(",")[0] for line in (self.member_list() or "").splitlines() if line.endswith("true")]
-        return any(self.etcdctl(f"member promote {learner}") is not None for learner in learners)
+        # With auth, a follower of etcd 3.4 fails to pass the request on.
+        return any(self.etcdctl(f"member promote {learner}", self.leader()) is not None for learner in learners)
 
     def chaos(self, seconds):
         endpoints = ",".join(self.urls[:3])
@@ -192,8 +193,8 @@ class Cluster:
         flags = [f"--endpoints={endpoints}", *identity, f"--for={seconds}s", "--rate=100", "--out=reports"]
         return self.spawn("chaos", [self.program, "chaos", "run", *flags])
 
-    def trial(self, seconds, prefix=(), identity="trial", **variables):
-        flags = f"""--yes --endpoints={self.urls[0]} --initial-advertise-peer-urls={self.urls[6]} --data-dir=trial --out=reports
+    def trial(self, seconds, prefix=(), identity="trial", endpoint=0, **variables):
+        flags = f"""--yes --endpoints={self.urls[endpoint]} --initial-advertise-peer-urls={self.urls[6]} --data-dir=trial --out=reports
             --for={seconds}s --interval=3s""".split()
         if self.secure:
             flags += [f"--peer-cert-file={identity}.crt", f"--peer-key-file={identity}.key", "--peer-trusted-ca-file=ca.crt"]
@@ -315,16 +316,16 @@ def promoted(cluster):
 
 
 def needed(cluster):
-    """The trial is promoted while it is dead, and then the leader dies. Its vote and its log restore the quorum."""
-    trial = cluster.trial(60)
+    """The trial is promoted while it is dead, and then the leader, its only endpoint, dies. Its vote restores the quorum."""
+    leader = cluster.leader()
+    trial = cluster.trial(60, endpoint=leader)
     trial.shown("equal on")
     trial.kill()
     until(cluster.promote, "the promotion")
     expect(cluster.etcdctl("put acknowledged yes") is not None, "three of four voters must commit")
-    leader = cluster.leader()
     cluster.members[leader].kill()
     expect(cluster.etcdctl("put lost no") is None, "two of four voters must not commit")
-    trial = cluster.trial(60)
+    trial = cluster.trial(60, endpoint=leader)
     trial.shown("Removing member")
     for _ in range(2):
         trial.child.send_signal(signal.SIGTERM)

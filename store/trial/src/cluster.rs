@@ -8,10 +8,13 @@ use fairlead_etcd_client::{Client, pb};
 use serde::{Deserialize, Serialize};
 
 use crate::Settings;
+use crate::directory::Record;
 use crate::shared::with_causes;
 
 /// The members of a cluster. etcd recommends at most 7.
 pub(crate) const MEMBERS_MAX: usize = 32;
+/// The client URLs of one member that are tried.
+pub(crate) const CLIENT_URLS_MAX: usize = 4;
 
 /// A release of etcd, without a pre-release suffix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -90,6 +93,19 @@ impl<'a> Etcd<'a> {
         Ok(client)
     }
 
+    /// The password must not go out in plain text if the user has asked for TLS.
+    fn may_use(&self, advertised: &str) -> bool {
+        let is_tls = |url: &str| url.starts_with("https://");
+        is_tls(advertised) || !self.settings.endpoints.iter().all(|url| is_tls(url))
+    }
+
+    /// Adds the record's client URLs to [`Etcd::urls`], but for those that no client can use.
+    pub(crate) fn learn(&self, record: &Record) {
+        for url in record.client_urls.iter().filter(|url| self.may_use(url)) {
+            self.client(url).ok();
+        }
+    }
+
     /// The user's endpoints, and then the other URLs that have been used.
     pub(crate) fn urls(&self) -> Vec<String> {
         let given = &self.settings.endpoints;
@@ -132,10 +148,8 @@ impl<'a> Etcd<'a> {
 
     async fn find(&self, member: &pb::Member) -> Result<Member, String> {
         let (given, label) = (&self.settings.endpoints, format!("{:?}", member.name));
-        // The password must not go out in plain text if the user has asked for TLS.
-        let is_tls = |url: &String| url.starts_with("https://");
-        let advertised = member.client_ur_ls.iter().filter(|url| is_tls(url) || !given.iter().all(is_tls));
-        let (known, unknown): (Vec<_>, Vec<_>) = advertised.take(4).partition(|url| given.contains(url));
+        let advertised = member.client_ur_ls.iter().filter(|url| self.may_use(url));
+        let (known, unknown): (Vec<_>, Vec<_>) = advertised.take(CLIENT_URLS_MAX).partition(|url| given.contains(url));
         let mut last = "it has no client URL that can be used".to_owned();
         for url in known.into_iter().chain(given.iter().filter(|url| !member.client_ur_ls.contains(url))).chain(unknown)
         {

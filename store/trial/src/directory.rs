@@ -3,7 +3,7 @@
 //! Guarantees: a directory with other files is rejected, and only the trial's own names are deleted. The record is written
 //! before the member is added and deleted after it is removed, so a crash never leaves a member that the directory does not know.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -31,6 +31,8 @@ pub(crate) struct Record {
     pub(crate) member: Option<u64>,
     /// The other members' peer URLs, which a voter needs while the cluster cannot serve clients.
     pub(crate) peers: BTreeMap<u64, Vec<String>>,
+    /// Their client URLs, through which the member is removed if the user's endpoints are down.
+    pub(crate) client_urls: BTreeSet<String>,
     /// The newest version among them.
     pub(crate) version: Version,
 }
@@ -42,7 +44,7 @@ impl Record {
         peers: BTreeMap<u64, Vec<String>>,
         version: Version,
     ) -> Record {
-        Record { format: FORMAT, cluster, peer_urls, member: None, peers, version }
+        Record { format: FORMAT, cluster, peer_urls, member: None, peers, client_urls: BTreeSet::new(), version }
     }
 }
 

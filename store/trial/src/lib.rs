@@ -52,7 +52,7 @@ pub struct Settings {
     pub connect: Connect,
     /// TLS for the members' `/metrics`.
     pub https: Option<Arc<rustls::ClientConfig>>,
-    /// etcdctl with its connection flags, for the commands that remove the member.
+    /// etcdctl with its connection flags except `--endpoints`, for the commands that remove the member.
     pub etcdctl: String,
     /// An empty directory, or that of a trial to resume.
     pub data_dir: PathBuf,

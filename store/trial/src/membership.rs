@@ -12,7 +12,7 @@ use crate::cluster::Etcd;
 use crate::directory::Record;
 use crate::peer::client::Dialer;
 use crate::shared::{Shared, with_causes};
-use crate::{Console, Error};
+use crate::{Console, Error, Settings};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// etcd rejects a new member until all voters have been connected for 5 s.
@@ -23,10 +23,17 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(60);
 const LINGER_MAX: Duration = Duration::from_secs(10);
 const REMINDER_INTERVAL: Duration = Duration::from_secs(15);
 
-/// A command that removes the member with this peer URL, and nothing if there is none.
-pub(crate) fn removal_by_url(etcdctl: &str, url: &str) -> String {
-    let pattern = format!(", {url}, ").replace('\'', r"'\''");
-    format!("id=$({etcdctl} member list | grep -F '{pattern}' | cut -d, -f1) && {etcdctl} member remove \"$id\"")
+/// A command that removes the trial's member through any other. Before it has an ID, that finds it by its peer URL.
+pub(crate) fn removal_command(settings: &Settings, record: &Record) -> String {
+    let quoted = |text: &str| format!("'{}'", text.replace('\'', r"'\''"));
+    let others = record.client_urls.iter().filter(|url| !settings.endpoints.contains(url));
+    let urls = Vec::from_iter(settings.endpoints.iter().chain(others).map(String::as_str));
+    let etcdctl = format!("{} --endpoints={}", settings.etcdctl, quoted(&urls.join(",")));
+    if let Some(id) = record.member {
+        return format!("{etcdctl} member remove {id:x}");
+    }
+    let pattern = quoted(&format!(", {}, ", record.peer_urls.join(",")));
+    format!("id=$({etcdctl} member list | grep -F {pattern} | cut -d, -f1) && {etcdctl} member remove \"$id\"")
 }
 
 /// The member that an earlier request of this trial has added.
@@ -97,6 +104,8 @@ pub(crate) async fn leave(etcd: &Etcd<'_>, dialer: &Dialer, shared: &Shared, con
                 console.show(&format!("still trying to remove member {:x}{warning}: {error}", shared.id));
             }
             sleep(RETRY_PAUSE).await;
+            let record = shared.lock().record.clone();
+            etcd.learn(&record);
         }
     };
     let giving_up = async {

@@ -89,7 +89,9 @@ pub(crate) async fn check(
         settings.interval.as_secs(),
     );
     let peers = listed.into_iter().map(|member| (member.id, member.peer_ur_ls)).collect();
-    Ok(Plan { record: Record::new(cluster, peer_urls, peers, version), description })
+    let mut record = Record::new(cluster, peer_urls, peers, version);
+    record.client_urls.extend(members.into_iter().map(|member| member.url));
+    Ok(Plan { record, description })
 }
 
 fn check_members(listed: &[pb::Member]) -> Result<(), String> {

@@ -30,6 +30,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How long the trial goes on without a leader that it can respond to. etcd's cluster version cannot change meanwhile.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
+/// How long the trial listens before it joins. etcd dials a missing member ten times a second.
+const LISTEN_FIRST: Duration = Duration::from_secs(1);
+
 type Task = AbortOnDropHandle<()>;
 
 fn spawn(task: impl Future<Output = ()> + Send + 'static) -> Task {
@@ -42,7 +45,7 @@ struct Session<'a> {
     etcd: Etcd<'a>,
     dialer: Dialer,
     directory: Arc<Directory>,
-    slot: Slot,
+    slot: Arc<Slot>,
 }
 
 /// Runs a trial to its end, or resumes the one in the data directory. Do not drop the future: that leaves the member behind.
@@ -57,8 +60,10 @@ pub fn run<'a>(settings: &'a Settings, console: &'a dyn Console) -> BoxFuture<'a
             console.show(&format!("{} has a trial that did not finish.", settings.data_dir.display()));
             show_removal(settings, console, record);
         }
+        // The member of an unfinished trial may exist.
+        let failed = if recorded.is_some() { Error::Unknown } else { Error::Refused };
         let (slot, refused) =
-            (Slot::default(), |error: &(dyn std::error::Error + 'static)| Error::Refused(with_causes(error)));
+            (Arc::<Slot>::default(), |error: &(dyn std::error::Error + 'static)| failed(with_causes(error)));
         let connector = Connector::new(&settings.peer_tls, &settings.advertise_peer_urls).map_err(|it| refused(&it))?;
         let listener =
             Listener::bind("--listen-peer-urls", &settings.listen_peer_urls, false).map_err(|it| refused(&it))?;
@@ -92,10 +97,7 @@ fn unusable(settings: &Settings, error: &std::io::Error) -> Error {
 }
 
 fn show_removal(settings: &Settings, console: &dyn Console, record: &Record) {
-    let command = match record.member {
-        Some(id) => format!("{} member remove {id:x}", settings.etcdctl),
-        None => membership::removal_by_url(&settings.etcdctl, &record.peer_urls.join(",")),
-    };
+    let command = membership::removal_command(settings, record);
     console.show(&format!("If this process or its machine fails, remove the member with:\n  {command}"));
 }
 
@@ -103,16 +105,17 @@ impl Session<'_> {
     /// The record with its member's ID, or `None` if no member was added.
     async fn resume(&self, mut record: Record) -> Result<Option<Record>, Error> {
         if !self.settings.advertise_peer_urls.iter().map(Url::to_string).eq(record.peer_urls.iter().cloned()) {
-            return Err(Error::Refused(format!(
+            return Err(Error::Unknown(format!(
                 "that trial needs --initial-advertise-peer-urls {}",
                 record.peer_urls.join(",")
             )));
         }
+        self.etcd.learn(&record);
         if record.member.is_some() {
             // No response is no obstacle: the cluster may be waiting for this member's vote.
             let listed = timeout(Duration::from_secs(1), self.etcd.list_at(&self.settings.endpoints[0])).await;
             return match listed {
-                Ok(Ok((other, ..))) if other != record.cluster => Err(Error::Refused(format!(
+                Ok(Ok((other, ..))) if other != record.cluster => Err(Error::Unknown(format!(
                     "that trial has joined cluster {:x}, but --endpoints belong to cluster {other:x}",
                     record.cluster
                 ))),
@@ -131,7 +134,16 @@ impl Session<'_> {
     /// Checks the cluster, and asks the user.
     async fn plan(&self) -> Result<Record, Error> {
         let planning = async {
-            let plan = preflight::check(self.settings, &self.etcd, &self.dialer, &self.directory).await?;
+            let checking = preflight::check(self.settings, &self.etcd, &self.dialer, &self.directory);
+            let plan = futures::future::join(checking, sleep(LISTEN_FIRST)).await.0?;
+            // It would take the trial's version for its member's, and could lower its cluster version.
+            if self.slot.is_called() {
+                return Err(
+                    "another etcd cluster has a member with this peer URL, such as an earlier trial; remove that \
+                            member, or use another URL"
+                        .to_owned(),
+                );
+            }
             self.console.show(&plan.description);
             show_removal(self.settings, self.console, &plan.record);
             match self.console.confirm().await {
@@ -193,7 +205,7 @@ impl Session<'_> {
                 None
             }
         };
-        self.slot.get_or_init(|| Routes::new(Arc::clone(&shared), inbox.clone()));
+        self.slot.routes.get_or_init(|| Routes::new(Arc::clone(&shared), inbox.clone()));
         tasks.extend([spawn(self.dialer.clone().run(Arc::clone(&shared), inbox)), spawn(guard(Arc::clone(&shared)))]);
 
         if let Some(applier) = &applier {
@@ -221,7 +233,7 @@ impl Session<'_> {
         }
         report.has_left_member = !is_removed;
         if !is_removed {
-            let command = format!("{} member remove {id:x}", self.settings.etcdctl);
+            let command = membership::removal_command(self.settings, &shared.lock().record);
             report.doubt(format!("member {id:x} is still in the cluster; run the same command again, or: {command}"));
         } else if let Err(error) = self.delete_data().await {
             report.doubt(format!(

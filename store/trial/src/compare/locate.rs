@@ -79,6 +79,10 @@ fn differ(ours: Option<&KeyValue>, theirs: Option<&KeyValue>) -> Option<Found> {
         (Some(ours), theirs) if theirs.is_none_or(|theirs| ours.mod_revision < theirs.mod_revision) => {
             return found(ours, format!("Fairlead {} it, and etcd does not", verb(ours)));
         }
+        (Some(ours), Some(theirs)) if ours.mod_revision == theirs.mod_revision => {
+            let key = ours.key[..ours.key.len().min(256)].escape_ascii();
+            return found(theirs, format!("etcd {} it, and Fairlead {} \"{key}\" instead", verb(theirs), verb(ours)));
+        }
         (_, theirs) => {
             return theirs.and_then(|theirs| found(theirs, format!("etcd {} it, and Fairlead does not", verb(theirs))));
         }
@@ -169,6 +173,7 @@ mod tests {
             (kv("a", 5, 0, ""), kv("a", 5, 2, ""), "a", "Fairlead deletes it, and etcd writes it"),
             (kv("a", 5, 1, ""), kv("b", 6, 1, ""), "a", "Fairlead writes it, and etcd does not"),
             (kv("a", 6, 1, ""), kv("b", 5, 0, ""), "b", "etcd deletes it, and Fairlead does not"),
+            (kv("a", 5, 1, ""), kv("b", 5, 1, ""), "b", "etcd writes it, and Fairlead writes \"a\" instead"),
             (None, kv("b", 5, 1, ""), "b", "etcd writes it, and Fairlead does not"),
         ] {
             let expected = Found { revision: 5, key: key.into(), what: what.to_owned() };

@@ -1,6 +1,6 @@
 //! Requests to etcd's peer URLs: the streams of messages, the member list and the versions. They need no login and no quorum.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tower::ServiceExt as _;
 
 use super::{CLUSTER_ID, RAFT_TO, SERVER_VERSION, is_of_cluster};
-use crate::cluster::{MEMBERS_MAX, Version};
+use crate::cluster::{CLIENT_URLS_MAX, MEMBERS_MAX, Version};
 use crate::follower::Inbox;
 use crate::shared::{Shared, blocking};
 use crate::wire::Decoder;
@@ -59,6 +59,8 @@ pub(crate) struct Listed {
     pub(crate) id: u64,
     #[serde(rename = "peerURLs")]
     peer_urls: Vec<String>,
+    #[serde(rename = "clientURLs")]
+    client_urls: Option<Vec<String>>,
     #[serde(rename = "isLearner", default)]
     is_learner: bool,
 }
@@ -128,11 +130,13 @@ impl Dialer {
 
     async fn poll(&self, shared: &Arc<Shared>) {
         let (before, mut peers) = (shared.lock().record.clone(), BTreeMap::new());
-        let (mut version, mut cluster_version) = (before.version, None);
+        let (mut version, mut cluster_version, mut client_urls) = (before.version, None, BTreeSet::new());
         for (url, members) in self.survey(shared).await {
             if members.iter().any(|member| member.id == shared.id && !member.is_learner) {
                 shared.note_promotion();
             }
+            client_urls
+                .extend(members.iter().flat_map(|it| it.client_urls.iter().flatten().take(CLIENT_URLS_MAX)).cloned());
             // A member that lags has an old list, so all lists are joined.
             peers.extend(members.into_iter().filter(|it| it.id != shared.id).map(|it| (it.id, it.peer_urls)));
             let versions = self.get(&url, "/version").await.ok();
@@ -153,6 +157,7 @@ impl Dialer {
             let mut inner = shared.lock();
             inner.streams.retain(|id, _| peers.contains_key(id));
             (inner.record.peers, inner.record.version, inner.cluster_version) = (peers, version, cluster_version);
+            inner.record.client_urls = client_urls;
             inner.record.clone()
         };
         let directory = Arc::clone(&shared.directory);

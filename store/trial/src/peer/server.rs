@@ -5,7 +5,9 @@
 //! Every request that has a body has a time limit, because etcd has none.
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -71,23 +73,39 @@ pub(crate) struct Routes {
     inbox: Inbox,
     posts: Semaphore,
     transfers: Transfers,
+    /// Another cluster has this URL among its members. `/version` does not say who asks, and could lower that one's version.
+    has_stranger: AtomicBool,
 }
 
-/// The listener's routes. It has only `/raft/probing` until the member has its ID.
-pub(crate) type Slot = Arc<std::sync::OnceLock<Routes>>;
+/// What the listener serves.
+#[derive(Debug, Default)]
+pub(crate) struct Slot {
+    /// It has only `/raft/probing` until the member has its ID.
+    pub(crate) routes: OnceLock<Routes>,
+    is_called: AtomicBool,
+}
+
+impl Slot {
+    /// Whether some member of etcd has dialled this URL while it had no routes.
+    pub(crate) fn is_called(&self) -> bool {
+        self.is_called.load(Relaxed)
+    }
+}
 
 /// Serves until the future is dropped.
 pub(crate) fn serve(
     listener: Listener,
     tls: Option<tls::Server>,
-    slot: Slot,
+    slot: Arc<Slot>,
 ) -> std::io::Result<impl Future<Output = ()>> {
     let metrics = net::Metrics::new(&Default::default()).map_err(std::io::Error::other)?;
     let mut options = net::Options::new("peer", &Config::default(), tls, metrics);
     (options.limits.connections_max, options.limits.concurrent_streams_max) = (CONNECTIONS_MAX, 16);
     let router = axum::Router::new().fallback(move |request: Request<Body>| {
         let slot = Arc::clone(&slot);
-        async move { respond(slot.get(), request).await }
+        let is_early = slot.routes.get().is_none() && request.uri().path().starts_with("/raft/stream/");
+        slot.is_called.fetch_or(is_early, Relaxed);
+        async move { respond(slot.routes.get(), request).await }
     });
     Ok(net::serve(listener, router, options, CancellationToken::new()))
 }
@@ -112,17 +130,19 @@ async fn respond(routes: Option<&Routes>, request: Request<Body>) -> Response<Bo
 
 impl Routes {
     pub(crate) fn new(shared: Arc<Shared>, inbox: Inbox) -> Routes {
-        Routes { shared, inbox, posts: Semaphore::new(POSTS_MAX), transfers: Transfers::default() }
+        let (transfers, has_stranger) = Default::default();
+        Routes { shared, inbox, posts: Semaphore::new(POSTS_MAX), transfers, has_stranger }
     }
 
     async fn route(&self, request: Request<Body>) -> Result<Response<Body>, Rejection> {
         let (head, body) = request.into_parts();
         let path = head.uri.path();
-        if path == "/version" {
+        if path == "/version" && !self.has_stranger.load(Relaxed) {
             return Ok(Response::new(self.versions().into()));
         }
         let Some(route) = path.strip_prefix("/raft") else { return Err(Rejection::NotFound) };
         if !is_of_cluster(&head.headers, self.shared.cluster) {
+            self.has_stranger.store(true, Relaxed);
             return Err(Rejection::OtherCluster);
         }
         match (&head.method, route) {

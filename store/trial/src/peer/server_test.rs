@@ -20,10 +20,12 @@ async fn only_members_of_the_cluster_are_heard_and_no_hash_is_served() {
     let from = |from| Message { from, to: ME, term: 1, ..Message::link_heartbeat() }.encode_to_vec();
     for (line, cluster, body, status) in [
         ("GET /members/hashkv", "c", vec![], 404),
+        ("GET /version", "", vec![], 200),
         ("POST /raft", "d", from(LEADER), 412),
+        ("GET /version", "", vec![], 404),
         ("POST /raft", "c", from(7), 404),
         ("POST /raft", "c", vec![0xff], 400),
-        ("POST /raft/snapshot", "c", vec![0xff; 8], 400),
+        ("POST /raft/snapshot", "c", vec![0xff; 8], 503),
         ("POST /raft/snapshot", "d", vec![], 412),
         ("GET /raft/stream/message/7", "c", vec![], 404),
         ("GET /raft/stream/message/a", "d", vec![], 412),
@@ -50,4 +52,16 @@ async fn stalled_transfer_is_aborted_and_the_third_stops_the_trial() {
     }
     assert!(shared.lock().stop_reason.as_ref().unwrap().ends_with("the sender has stalled for 10 s"));
     received.try_recv().unwrap_err();
+}
+
+#[tokio::test]
+async fn the_third_snapshot_whose_message_is_too_large_stops_the_trial() {
+    let ((shared, _directory), (inbox, _received)) = (testing::shared(), Inbox::new());
+    let routes = Routes::new(Arc::clone(&shared), inbox);
+    for attempt in 1..=3 {
+        let length = (MESSAGE_BYTES_MAX as u64 + 1).to_be_bytes().to_vec();
+        respond(Some(&routes), request("POST /raft/snapshot", "c", length.into())).await;
+        assert_eq!(shared.stopping.is_cancelled(), attempt == 3);
+    }
+    assert!(shared.lock().stop_reason.as_ref().unwrap().contains("v2 API"));
 }

@@ -49,26 +49,35 @@ impl Transfers {
         let file = Arc::clone(&self.file).try_lock_owned().map_err(|_| Rejection::Unavailable)?;
         let deadman = Deadman::arm(PAUSE_MAX).map_err(|_| Rejection::Unavailable)?;
         let work = async {
-            let head = timeout(STALL_MAX, read_message(&mut body)).await.ok().and_then(Result::ok);
-            let is_ours = |it: &Message| it.kind == wire::SNAPSHOT && it.to == shared.id && shared.is_peer(it.from);
-            let (message, rest) = head.filter(|(message, _)| is_ours(message)).ok_or(Rejection::Malformed)?;
+            let head =
+                timeout(STALL_MAX, read_message(&mut body)).await.unwrap_or_else(|_| Err("it has stalled".into()));
+            let (message, rest) = head.map_err(|error| {
+                self.fail(shared, &format!("cannot read its message, which has etcd's keys of the v2 API: {error}"))
+            })?;
+            if message.kind != wire::SNAPSHOT || message.to != shared.id || !shared.is_peer(message.from) {
+                return Err(Rejection::Malformed);
+            }
             if let Err(error) = save(shared, rest, &mut body).await {
-                tracing::warn!(%error, "aborted the transfer of a snapshot");
-                if self.failures.fetch_add(1, Ordering::Relaxed) + 1 >= FAILURES_MAX {
-                    shared.stop(format!(
-                        "{FAILURES_MAX} transfers of etcd's snapshot have failed; the last one: {error}"
-                    ));
-                }
+                let rejection = self.fail(shared, &error.to_string());
                 // If it stays, the next transfer deletes it.
                 timeout(Duration::from_secs(1), tokio::fs::remove_file(shared.directory.transfer())).await.ok();
-                return Err(Rejection::Unavailable);
+                return Err(rejection);
             }
-            timeout(STALL_MAX, inbox.deliver(message, Some(file))).await.map_err(|_| Rejection::Unavailable)
+            let delivered = timeout(STALL_MAX, inbox.deliver(message, Some(file))).await;
+            delivered.map_err(|_| self.fail(shared, "the trial's log has stalled"))
         };
         tokio::select! {
             result = work => result,
             _ = deadman.hold() => Err(Rejection::Unavailable),
         }
+    }
+
+    fn fail(&self, shared: &Shared, error: &str) -> Rejection {
+        tracing::warn!(error, "aborted the transfer of a snapshot");
+        if self.failures.fetch_add(1, Ordering::Relaxed) + 1 >= FAILURES_MAX {
+            shared.stop(format!("{FAILURES_MAX} transfers of etcd's snapshot have failed; the last one: {error}"));
+        }
+        Rejection::Unavailable
     }
 }
 

@@ -124,6 +124,13 @@ impl Flags {
         })
     }
 
+    /// The user's name, without a password.
+    pub(crate) fn user_name(&self) -> Option<String> {
+        let user = value(self.user.as_ref(), "user")?;
+        let has_password = value(self.password.as_ref(), "password").is_some();
+        Some(user.split_once(':').filter(|_| !has_password).map_or(&*user, |it| it.0).to_owned())
+    }
+
     fn credentials(&self) -> anyhow::Result<Option<Credentials>> {
         let Some(user) = value(self.user.as_ref(), "user") else { return Ok(None) };
         Ok(Some(match (value(self.password.as_ref(), "password"), user.split_once(':')) {

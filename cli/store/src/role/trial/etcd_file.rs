@@ -39,6 +39,9 @@ enum Form {
 /// A setting's name as in a flag, and its arguments, its value or its lines.
 type Setting = (String, Vec<String>);
 
+/// Precedes the value of a variable among a pod's flags, none of which is empty.
+const POD_VARIABLE: &str = "";
+
 pub(super) fn check(path: &Path) -> anyhow::Result<Findings> {
     let read = || {
         let mut text = String::new();
@@ -93,7 +96,11 @@ fn parse(form: Form, settings: &[Setting]) -> Result<Request, Error> {
         (format!("ETCD_{}", name.to_uppercase().replace('-', "_")).into(), value.concat().into())
     };
     match form {
-        Form::Flags => etcd_flags::parse(parts().map(Into::into), [], |path| std::fs::read(path)),
+        Form::Flags => {
+            let (variables, flags): (Vec<_>, Vec<_>) = settings.iter().partition(|it| it.1[0] == POD_VARIABLE);
+            let flags = flags.into_iter().flat_map(|it| &it.1).map(Into::into);
+            etcd_flags::parse(flags, variables.into_iter().map(variable), |path| std::fs::read(path))
+        }
         Form::Variables => etcd_flags::parse([], settings.iter().map(variable), |path| std::fs::read(path)),
         Form::Yaml => {
             let text: String = parts().map(|line| format!("{line}\n")).collect();
@@ -129,7 +136,15 @@ fn split(text: &str) -> anyhow::Result<(Form, Vec<Setting>)> {
     let name = |word: &str| {
         word.strip_prefix('-').and_then(|flag| flag.trim_start_matches('-').split('=').next()).map(str::to_owned)
     };
-    Ok((Form::Flags, group(words(etcd.context("it is no pod with a container whose command is etcd")?).skip(1), name)))
+    let etcd = etcd.context("it is no pod with a container whose command is etcd")?;
+    let mut settings = group(words(etcd).skip(1), name);
+    settings.extend(items(field(etcd, "env")).iter().filter_map(|entry| {
+        let [name, value] = ["name", "value"].map(|key| field(entry, key).and_then(Value::as_str));
+        let name = name?.strip_prefix("ETCD_")?.to_ascii_lowercase().replace('_', "-");
+        // Kubernetes fills in what has no plain value.
+        Some((name, vec![POD_VARIABLE.to_owned(), value.filter(|it| !it.contains("$("))?.to_owned()]))
+    }));
+    Ok((Form::Flags, settings))
 }
 
 /// Starts a setting at each part that has a name. Parts before the first get a name that no error contains.
@@ -163,9 +178,14 @@ mod tests {
                    --backend-batch-limit=5]\n";
         let variables =
             "# comment\nETCD_SNAPSHOT_COUNT=\"many\"\nETCD_NAME=a\nETCD_MAX_TXN_OPS=all\nETCD_BACKEND_BATCH_LIMIT=5\n";
-        for text in
-            [pod, variables, "---\nsnapshot-count: many\nname: a\nmax-txn-ops:\n  all\nbackend-batch-limit: 5\n"]
-        {
+        let pod_with_variables = "apiVersion: v1\nspec:\n  containers:\n  - command: [etcd, --snapshot-count=many]\n    env: \
+                                  [{name: ETCD_MAX_TXN_OPS, value: all}, {name: ETCD_BACKEND_BATCH_LIMIT, value: '5'}]\n";
+        for text in [
+            pod,
+            pod_with_variables,
+            variables,
+            "---\nsnapshot-count: many\nname: a\nmax-txn-ops:\n  all\nbackend-batch-limit: 5\n",
+        ] {
             let Findings { rejected, notes } = check_text(text).unwrap();
             let has =
                 |lines: &[String], name| lines.iter().any(|it| it.to_lowercase().replace('_', "-").contains(name));

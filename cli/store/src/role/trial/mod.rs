@@ -130,15 +130,22 @@ fn quoted(word: &str) -> String {
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
-/// etcdctl with the same endpoints and files, from any directory. It asks for the password.
-fn etcdctl(connection: &Connection) -> String {
+/// etcdctl with the same user and files, from any directory. It asks for the password.
+fn etcdctl(connection: &Connection, user: Option<String>) -> String {
     let file =
         |flag, path: &Path| format!("--{flag}={}", std::path::absolute(path).as_deref().unwrap_or(path).display());
-    let mut words = vec!["etcdctl".to_owned(), format!("--endpoints={}", connection.urls().join(","))];
+    // etcdctl exits if it has both a flag and its variable.
+    let names = ["ENDPOINTS", "CACERT", "CERT", "KEY", "INSECURE_SKIP_TLS_VERIFY", "USER"];
+    let exported = names.map(|it| format!("ETCDCTL_{it}")).into_iter().filter(|it| std::env::var_os(it).is_some());
+    let mut words: Vec<String> = exported.flat_map(|name| ["-u".to_owned(), name]).collect();
+    if !words.is_empty() {
+        words.insert(0, "env".to_owned());
+    }
+    words.push("etcdctl".to_owned());
     words.extend(connection.ca.as_deref().map(|ca| file("cacert", ca)));
     words.extend(connection.pair.iter().flat_map(|(certificate, key)| [file("cert", certificate), file("key", key)]));
     words.extend(connection.skip_verify.then(|| "--insecure-skip-tls-verify".to_owned()));
-    words.extend(connection.credentials.as_ref().map(|_| "--user=root".to_owned()));
+    words.extend(user.map(|name| format!("--user={name}")));
     words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
 }
 
@@ -157,20 +164,25 @@ fn settings(args: &Args) -> anyhow::Result<Settings> {
     settings.advertise_peer_urls.iter().try_for_each(Url::check_advertise).context("--initial-advertise-peer-urls")?;
     settings.listen_peer_urls.iter().try_for_each(Url::check_bind).context("--listen-peer-urls")?;
     settings.peer_tls = args.peer_tls.settings();
+    let needs_certificate = settings.listen_peer_urls.iter().any(Url::is_tls) && !settings.peer_tls.has_certificate();
+    ensure!(!needs_certificate, "a peer URL with https needs --peer-cert-file and --peer-key-file");
     settings.peer_tls.validate("peer-", &settings.listen_peer_urls)?;
     if settings.endpoints.iter().any(|url| url.starts_with("https://")) {
         settings.https = Some(connection.with_material(|trust, identity| {
             Ok(fairlead_tls::client::client_config(trust, identity, &[b"http/1.1"])?.into())
         })?);
     }
-    (settings.etcdctl, settings.length, settings.interval) = (etcdctl(&connection), args.length, args.interval);
+    (settings.etcdctl, settings.length, settings.interval) =
+        (etcdctl(&connection, args.etcdctl.user_name()), args.length, args.interval);
     Ok(settings)
 }
 
 /// The report's file. Its directory is tried now, and not after hours.
-fn report_path(out: Option<&Path>) -> anyhow::Result<PathBuf> {
+fn report_path(out: Option<&Path>, data_dir: &Path) -> anyhow::Result<PathBuf> {
     let out =
         out.map_or_else(|| Ok::<_, anyhow::Error>(chaos::cache()?.with_file_name("trial")), |out| Ok(out.to_owned()))?;
+    let is_inside = std::path::absolute(&out)?.starts_with(std::path::absolute(data_dir)?);
+    ensure!(!is_inside, "--out must not be inside --data-dir, which can hold no other files");
     let writable = std::fs::create_dir_all(&out).and_then(|()| tempfile::tempfile_in(&out));
     writable.with_context(|| format!("cannot write to --out {}", out.display()))?;
     Ok(out.join(format!("trial-{}-{}.html", jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S"), std::process::id())))
@@ -179,7 +191,7 @@ fn report_path(out: Option<&Path>) -> anyhow::Result<PathBuf> {
 pub(super) fn run(args: &Args) -> ExitCode {
     let prepared = settings(args).and_then(|settings| {
         let findings = args.etcd_config.as_deref().map(etcd_file::check).transpose()?;
-        Ok((settings, findings, report_path(args.out.as_deref())?))
+        Ok((settings, findings, report_path(args.out.as_deref(), &args.data_dir)?))
     });
     let status = match prepared {
         Ok((settings, findings, path)) => trial(&settings, args.yes, findings, &path).map_err(|it| (it, PRECONDITION)),

@@ -89,15 +89,14 @@ async fn trial_resumes_passes_finds_a_planted_bug_and_always_removes_its_member(
     promoted.shown("equal on 3 members").await;
     let learner = listed().await.into_iter().find(|member| member.is_learner).unwrap();
     // Only the leader takes the request with this user's token.
-    let mut promotions = Vec::new();
-    for member in &members {
-        promotions.push(member.login("root").member_promote(learner.id).await);
-    }
-    assert!(promotions.iter().any(Result::is_ok), "{promotions:?}");
+    let leader = root.status().await.unwrap().leader;
+    let leader = &before.iter().find(|member| member.id == leader).unwrap().name;
+    let leader = members.iter().position(|member| member.name == *leader).unwrap();
+    members[leader].login("root").member_promote(learner.id).await.unwrap();
     promoted.ends(3, "promoted the trial's member").await;
     assert_eq!((listed().await, place.path("trial.etcd").read_dir().unwrap().count()), (before, 0));
 
-    members[2].stop(Signal::KILL).await;
+    members[if leader == 2 { 1 } else { 2 }].stop(Signal::KILL).await;
     Trial::start(&members[0], &place, "--yes", None).ends(4, "not healthy").await;
 }
 
