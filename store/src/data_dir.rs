@@ -49,6 +49,8 @@ pub(crate) const FORCED: &str = "FORCED";
 /// etcd exits if its data directory has both `member` and an entry of this name (`server/etcdmain/etcd.go`). Otherwise it would
 /// find no log of its own here, and serve an empty store.
 pub(crate) const ETCD_GUARD: &str = "proxy";
+/// Where `back-to-etcd` leaves Fairlead's `member`.
+pub(crate) const SWITCHED: &str = "member.fairlead";
 const ETCD_GUARD_TEXT: &str = "This is a Fairlead data directory, which etcd cannot read.\n\
     The name of this file makes etcd exit instead of starting with an empty store.\n";
 

@@ -14,12 +14,12 @@ use super::{Access, Change, Error, Identity, Operation, State};
 use crate::apply::Command;
 use crate::engine::{Batch, Snapshot};
 
-/// An entry whose effect depends on etcd's patch release.
+/// etcd sorts a role's permissions by key alone. Go's sort keeps the order of equal ones only up to this length.
+const STABLE_PERMISSIONS_MAX: usize = 12;
+
+/// An entry whose effect depends on etcd's patch release, or on how it was built.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "it has {0}, which some releases of etcd accept and others reject; start etcd on this directory, let it catch up, \
-     stop it with SIGTERM, and try again"
-)]
+#[error("it has {0}, which some releases of etcd accept and others reject or apply differently")]
 pub(crate) struct Undecidable(&'static str);
 
 /// Users and roles after the entries that have been converted.
@@ -46,6 +46,11 @@ impl EtcdLog {
             if ours == Err(Error::InvalidManagement) && self.0.role(grant.name.as_bytes()).is_ok() {
                 return Err(Undecidable("a grant of an empty key or range"));
             }
+            if self.depends_on_order(grant) {
+                return Err(Undecidable(
+                    "a change of one of several permissions on a key, in a role with more than 12",
+                ));
+            }
             if ours != theirs {
                 change.operation = Some(Operation::EtcdGrant(grant.clone()));
             }
@@ -55,6 +60,15 @@ impl EtcdLog {
             rules::apply(Arc::make_mut(&mut self.0), operation, &mut Batch::default()).ok();
         }
         Ok(change)
+    }
+
+    /// Whether the access after `grant` depends on which of the role's permissions on its key etcd has sorted first.
+    fn depends_on_order(&self, grant: &pb::AuthRoleGrantPermissionRequest) -> bool {
+        let (Ok(role), Some(new)) = (self.0.role(grant.name.as_bytes()), &grant.perm) else { return false };
+        let mut on_key = role.key_permission.iter().filter(|it| it.key == new.key);
+        role.key_permission.len() > STABLE_PERMISSIONS_MAX
+            && on_key.clone().count() > 1
+            && on_key.any(|it| it.range_end == new.range_end && it.perm_type != new.perm_type)
     }
 
     /// The auth revision under which we decide about `command` as etcd did under `revision`.
@@ -137,6 +151,16 @@ mod tests {
         rules::apply(&mut state, &grant("b", Type::Read), &mut Batch::default()).unwrap();
         assert_eq!(types(&state), [Type::Read, Type::Read]);
         assert!(by_root(&mut log, grant("a", Type::Read)).unwrap_err().to_string().contains("empty key or range"));
+    }
+
+    #[test]
+    fn a_change_that_depends_on_the_order_of_a_long_role_is_undecidable() {
+        let mut log = enabled();
+        for range_end in ["c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "m"] {
+            by_root(&mut log, grant(range_end, Type::Write)).unwrap();
+        }
+        by_root(&mut log, grant("b", Type::Write)).unwrap();
+        assert!(by_root(&mut log, grant("b", Type::Read)).unwrap_err().to_string().contains("more than 12"));
     }
 
     #[test]

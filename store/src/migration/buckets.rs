@@ -65,6 +65,17 @@ pub(super) struct Lease {
     pub(super) granted: i64,
     #[prost(int64, tag = "3")]
     pub(super) remaining: i64,
+    /// Our checkpoint, in a field that etcd skips. Unless its own checkpoints are on, etcd would cut every renewal to `remaining`.
+    #[prost(int64, tag = "1000")]
+    pub(super) checkpoint: i64,
+}
+
+/// A value of the bucket `authRoles` without what depends on etcd's sorting: the order of the permissions, and repeated ones.
+pub(super) fn normal_role(record: &[u8]) -> Result<Vec<u8>, prost::DecodeError> {
+    let mut role = <fairlead_proto::served::authpb::Role as prost::Message>::decode(record)?;
+    role.key_permission.sort_by(|a, b| (&a.key, &a.range_end, a.perm_type).cmp(&(&b.key, &b.range_end, b.perm_type)));
+    role.key_permission.dedup();
+    Ok(prost::Message::encode_to_vec(&role))
 }
 
 /// A member as JSON, whole or in part: in the bucket `members`, in the v2 store and in log entries.

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fairlead_etcdfile::wal;
+use fairlead_etcdfile::wal::{self, Wal};
 use rustix::fs::{FlockOperation, fcntl_lock};
 use tokio::sync::oneshot;
 
@@ -27,7 +27,7 @@ use super::source::{Source, about};
 use super::{Error, with_causes};
 use crate::apply::meta;
 use crate::config::Config;
-use crate::data_dir::{Identity, identity, is_present};
+use crate::data_dir::{Identity, identity, is_ours, is_present};
 use crate::engine::{Batch, Engine, Family};
 use crate::log::{self, Log, LogId, RealDisk};
 use crate::raft::{self, OpenEngine, seed};
@@ -59,6 +59,7 @@ fn import(layout: &Layout, config: &Config, engine: OpenEngine) -> Result<(), Er
             let _against_etcd = lock(&layout.member.join("snap/db"))?;
             let (wal_dir, newest) = find_wal(layout)?;
             check_unlocked(&newest)?;
+            check_not_switched(layout, &wal_dir, &newest)?;
             layout.prepare()?;
             tracing::info!(target: "migration", data_dir = %layout.root.display(), "importing etcd's data directory");
             let committed = stage(layout, &wal_dir, config, engine).and_then(|()| {
@@ -77,6 +78,19 @@ fn import(layout: &Layout, config: &Config, engine: OpenEngine) -> Result<(), Er
     fail::fail_point!("import::cleaned");
     layout.finish()?;
     tracing::info!(target: "migration", original = %layout.original.display(), "imported etcd's data directory");
+    Ok(())
+}
+
+/// An import of what `back-to-etcd` has left would be a member of neither cluster, and would end the way to cancel.
+fn check_not_switched(layout: &Layout, wal_dir: &Path, newest: &Path) -> Result<(), Error> {
+    let is_switched =
+        newest.ends_with(fairlead_etcdfile::seed::WAL_NAME) && is_ours(&layout.root.join(crate::data_dir::SWITCHED));
+    if is_switched && Wal::open(wal_dir)?.last_index() == 0 {
+        let remedy = "start etcd on it, or give it back to Fairlead with `back-to-etcd --cancel --data-dir`";
+        return Err(Error::Invalid(format!(
+            "this directory was switched to etcd, which has not served from it; {remedy}"
+        )));
+    }
     Ok(())
 }
 
@@ -237,7 +251,9 @@ async fn fill_log(log: &Log, source: &Source, converter: &mut Converter, history
             )));
         }
         last = wal::Position { index: entry.index, term: entry.term };
-        let (id, payload) = (LogId { term: entry.term, index: entry.index - 1 }, converter.convert(&entry)?);
+        let remedy = "start etcd on this directory, let it catch up, stop it with SIGTERM, and try again";
+        let payload = converter.convert(&entry).map_err(|error| Error::Invalid(format!("{error}; {remedy}")))?;
+        let id = LogId { term: entry.term, index: entry.index - 1 };
         committed = Some(id).filter(|_| entry.index <= state.commit).or(committed);
         pending_bytes += payload.len() + ENTRY_OVERHEAD_BYTES;
         pending.push(log::Entry { id, payload });

@@ -158,8 +158,8 @@ fn write_versions(state: &dyn Snapshot, out: &mut Bucket<'_, '_>) -> io::Result<
 fn write_leases(state: &dyn Snapshot, out: &mut Bucket<'_, '_>) -> io::Result<()> {
     for lease::Record { id, granted, remaining } in lease::load(state).map_err(io::Error::other)? {
         // etcd has no notes of idle leases.
-        let remaining = remaining.max(0);
-        out.put(&id.to_be_bytes(), &buckets::Lease { id, granted, remaining }.encode_to_vec())?;
+        let lease = buckets::Lease { id, granted, remaining: 0, checkpoint: remaining.max(0) };
+        out.put(&id.to_be_bytes(), &lease.encode_to_vec())?;
     }
     Ok(())
 }
@@ -202,4 +202,33 @@ fn write_meta(
     }
     out.put(buckets::STORAGE_VERSION, STORAGE_VERSION)?;
     out.put(buckets::TERM, &term.to_be_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::mem::MemEngine;
+    use crate::engine::{Batch, Engine as _};
+    use crate::migration::backend::Backend;
+
+    #[test]
+    fn a_checkpoint_survives_our_restore_and_is_hidden_from_etcd() {
+        let (engine, mut batch, (key, value)) = (MemEngine::new(), Batch::default(), lease::record(7, 320, 19));
+        batch.put(Family::Leases, key, value);
+        engine.write(batch).unwrap();
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        export(&*engine.snapshot(), file.as_file_mut()).unwrap();
+        let mut seen_by_etcd = Vec::new();
+        Backend::open(file.path())
+            .unwrap()
+            .scan(buckets::LEASE, |_, value| {
+                seen_by_etcd.push(buckets::Lease::decode(value).unwrap().remaining);
+                Ok(())
+            })
+            .unwrap();
+        assert_eq!(seen_by_etcd, [0]);
+        let restored = MemEngine::new();
+        crate::migration::load_snapshot(file.path(), &restored, None, None).unwrap();
+        assert_eq!(lease::load(&*restored.snapshot()).unwrap(), [lease::Record { id: 7, granted: 320, remaining: 19 }]);
+    }
 }

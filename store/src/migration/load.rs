@@ -143,7 +143,11 @@ fn load_leases(backend: &mut Backend, out: &mut Output<'_>, checkpoints: Checkpo
         let is_valid = |found: &buckets::Lease| lease::key(found.id) == key && found.granted <= lease::TTL_MAX;
         let found = buckets::Lease::decode(value).ok().filter(is_valid);
         let found = found.ok_or_else(|| Error::malformed(buckets::LEASE, &key))?;
-        let remaining = if checkpoints == Checkpoints::Kept { found.remaining.clamp(0, lease::TTL_MAX) } else { 0 };
+        let remaining = if checkpoints == Checkpoints::Kept {
+            found.remaining.max(found.checkpoint).clamp(0, lease::TTL_MAX)
+        } else {
+            0
+        };
         let (key, value) = lease::record(found.id, found.granted.max(1), remaining);
         out.put(Family::Leases, key, value)
     })

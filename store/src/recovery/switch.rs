@@ -29,7 +29,7 @@ use crate::log::salvage::{Remains, is_log_file};
 use crate::raft::offline::{Content, content};
 
 /// Where the switch leaves Fairlead's files: in the data directory, and in `--wal-dir`.
-const KEPT: &str = "member.fairlead";
+const KEPT: &str = data_dir::SWITCHED;
 const KEPT_LOG: &str = "log.fairlead";
 /// How many of earlier switches are kept beside each.
 const KEPT_MAX: u32 = 1_000;
@@ -55,6 +55,7 @@ pub fn switch_to_etcd(data_dir: &Path, wal_dir: Option<&Path>, on_step: OnStep<'
         // OWNER goes last: it shows whose directory this is.
         move_entries(directory, &directory.join(KEPT_LOG), &is_log_file)?;
         move_entries(directory, &directory.join(KEPT_LOG), &log_dir::is_owner_file)?;
+        switch.give_to_owner(&directory.join(KEPT_LOG))?;
         on_step(&format!("moved Fairlead's log to {}", directory.join(KEPT_LOG).display()))?;
     }
     if switch.etcd_wal(&manifest)?.is_none() {

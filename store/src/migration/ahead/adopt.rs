@@ -88,10 +88,12 @@ fn catch_up(replica: &mut Replica, wal: &Wal, backend: &Backend) -> Result<(), E
     {
         return doubt(format!("the WAL has another term than the state at entry {index} or {stored}"));
     }
-    let expected = replica.provenance.digest;
-    let from = index.saturating_sub(u64::from(expected.is_some()));
-    let (mut entries, mut group, mut bytes) = (wal.entries_after(from)?, Vec::new(), 0);
-    if expected.is_some() && entries.next().transpose()?.map(|entry| digest(&entry)) != expected {
+    // All restores of a member have the same ids, index and term.
+    let Some(expected) = replica.provenance.digest else {
+        return doubt("it ends at a snapshot, so no entry shows that it is from this directory".to_owned());
+    };
+    let (mut entries, mut group, mut bytes) = (wal.entries_after(index.saturating_sub(1))?, Vec::new(), 0);
+    if entries.next().transpose()?.map(|entry| digest(&entry)) != Some(expected) {
         return doubt(format!("the WAL has another entry {index} than was converted, as after a restore"));
     }
     for entry in entries.take((target - index) as usize) {

@@ -31,6 +31,8 @@ pub(super) struct Tip {
     compact_revision: i64,
     last: Option<Change>,
     auth_revision: Option<Bytes>,
+    /// By name, in their normal form.
+    roles: Vec<Vec<u8>>,
     /// Only from etcd 3.6 on are these reliable.
     members: Option<Roster>,
     converter: Converter,
@@ -54,9 +56,14 @@ impl Tip {
             }
             Ok(())
         })?;
+        let mut roles = Vec::new();
+        backend.scan(buckets::AUTH_ROLES, |name, record| {
+            roles.push(buckets::normal_role(&record).map_err(|_| Error::malformed(buckets::AUTH_ROLES, &name))?);
+            Ok(())
+        })?;
         let members = backend.is_from_3_6_on().then(|| Roster::from_backend(backend)).transpose()?;
         let converter = Converter::for_database(backend, election_timeout)?;
-        Ok(Tip { index, compact_revision, last, auth_revision, members, converter })
+        Ok(Tip { index, compact_revision, last, auth_revision, roles, members, converter })
     }
 
     /// `replica` must have applied the entry at `self.index`.
@@ -95,6 +102,10 @@ impl Tip {
         let own = replica.engine.get(Family::Meta, ours::AUTH_REVISION)?;
         if number(own.as_deref()).max(1) != number(self.auth_revision.as_deref()).max(1) {
             return Ok(Some("the auth revision"));
+        }
+        let roles = replica.roles().map_err(failed)?.into_iter().map(|it| buckets::normal_role(&it.encode_to_vec()));
+        if roles.collect::<Result<Vec<_>, _>>().map_err(failed)? != self.roles {
+            return Ok(Some("a role"));
         }
         let differs = self.members.as_ref().is_some_and(|it| it.nodes() != replica.converter.roster.nodes());
         Ok(differs.then_some("the member list"))

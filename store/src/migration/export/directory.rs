@@ -11,6 +11,8 @@ use std::path::Path;
 use fairlead_etcdfile::seed::Seed;
 use fairlead_etcdfile::snap;
 use fairlead_etcdfile::wal::Position;
+use fairlead_proto::served::authpb;
+use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -19,7 +21,8 @@ use crate::apply::meta;
 use crate::engine::Snapshot;
 use crate::fence::Fence;
 use crate::member::{self, Members};
-use crate::migration::{Digest, inspect};
+use crate::migration::backend::Backend;
+use crate::migration::{Digest, Error, inspect};
 use crate::recovery::failed;
 
 /// How far etcd's log begins after the fence. A simple token names the index of its login, and etcd holds a request until it has
@@ -60,7 +63,7 @@ impl EtcdCluster {
     }
 }
 
-/// Fills the empty `directory`, syncs it and reads the database back. Returns its revision and the hash of its buckets.
+/// Fills the empty `directory`, syncs it and reads the database back. Returns its revision and its [`content_hash`].
 pub(crate) fn export_snap_dir(state: &dyn Snapshot, etcd: &EtcdCluster, directory: &Path) -> io::Result<(i64, u32)> {
     let path = directory.join("db");
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
@@ -69,7 +72,31 @@ pub(crate) fn export_snap_dir(state: &dyn Snapshot, etcd: &EtcdCluster, director
     let snapshot = etcd.seed().snap(v2_store(state, etcd)?.to_string().into_bytes());
     crate::raft::replace_file(&directory.join(snap::file_name(etcd.position())), &snapshot)?;
     let summary = inspect(&path, Digest::Ignored, None).map_err(failed)?.summary;
-    Ok((summary.header.revision, summary.hash))
+    Ok((summary.header.revision, content_hash(&path).map_err(failed)?))
+}
+
+/// A hash of the keys, leases, users and roles, without what may differ between members that were imported from a healthy etcd.
+/// etcd 3.4 salts a password on each member, and drops a delete at the compact revision.
+fn content_hash(path: &Path) -> Result<u32, Error> {
+    let (mut backend, mut hash) = (Backend::open(path)?, 0);
+    let compacted = backend.compact_revision;
+    for name in [buckets::KEY, buckets::LEASE, buckets::AUTH, buckets::AUTH_USERS, buckets::AUTH_ROLES] {
+        backend.scan(name, |key, value| {
+            let is_dropped =
+                || buckets::parse_revision_key(&key).is_some_and(|(at, is_delete)| is_delete && at.main <= compacted);
+            let normal = match name {
+                buckets::KEY if is_dropped() => return Ok(()),
+                buckets::AUTH_ROLES => buckets::normal_role(&value).map(Into::into),
+                buckets::AUTH_USERS => authpb::User::decode(value)
+                    .map(|user| authpb::User { password: Default::default(), ..user }.encode_to_vec().into()),
+                _ => Ok(value),
+            };
+            let normal = normal.map_err(|_| Error::malformed(name, &key))?;
+            hash = crc32c::crc32c_append(crc32c::crc32c_append(hash, &key), &normal);
+            Ok(())
+        })?;
+    }
+    Ok(crc32c::crc32c_append(hash, &compacted.to_be_bytes()))
 }
 
 /// The v2 store as etcd saves it, with the members and nothing else.
@@ -102,4 +129,27 @@ fn leaf(path: String, value: String) -> Node {
 
 fn directory(path: String, children: Vec<Node>) -> Node {
     node(&path, "", Value::Object(children.into_iter().collect::<Map<_, _>>()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::mem::MemEngine;
+    use crate::engine::{Batch, Engine as _, Family};
+
+    #[test]
+    fn the_hash_covers_a_users_roles_and_not_the_salt_of_its_password() {
+        let hash = |password: &'static str, role: &str| {
+            let user =
+                authpb::User { name: "u".into(), password: password.into(), roles: vec![role.into()], options: None };
+            let (engine, mut batch) = (MemEngine::new(), Batch::default());
+            batch.put(Family::Meta, [buckets::ours::USER, b"u"].concat(), user.encode_to_vec());
+            engine.write(batch).unwrap();
+            let mut file = tempfile::NamedTempFile::new().unwrap();
+            super::super::export(&*engine.snapshot(), file.as_file_mut()).unwrap();
+            content_hash(file.path()).unwrap()
+        };
+        assert_eq!(hash("one salt", "r"), hash("another", "r"));
+        assert_ne!(hash("one salt", "r"), hash("one salt", "root"));
+    }
 }

@@ -122,7 +122,8 @@ fn require_equal(seen: &[Seen], generation: u64) -> Result<()> {
         let rows =
             found.iter().map(|(member, it)| format!("{member} has revision {} and hash {}", it.revision, it.hash));
         bail!(
-            "the members' data differ, so switch none of them: {}. Run `{} doctor`",
+            "the members' data differ, so switch none of them: {}. The cluster is still fenced: end that with --cancel, and \
+             run `{} doctor`",
             Vec::from_iter(rows).join(", "),
             program::name()
         );

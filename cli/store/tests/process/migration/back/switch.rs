@@ -99,6 +99,7 @@ async fn imported_member_goes_back_and_forth(has_wal_dir: bool) {
     kill_at(&server, "", &forth, 1).await;
     server.fails(&etcd).await;
     on_member(&server, "").await.unwrap();
+    assert!(server.fails(&fairlead()).await.contains("was switched to etcd, which has not served"));
     server.start(&etcd).await;
     assert_eq!(served(&server.client()).await, expected);
     server.client().put(kv::put("/in-etcd", "")).await.unwrap();
