@@ -159,6 +159,7 @@ impl Preparer {
         let device = rustix::fs::statvfs(&self.data_dir)?;
         let (free, size) = (device.f_bavail * device.f_frsize, u64::try_from(ctx.mvcc.sizes().in_use).unwrap_or(0));
         let needed = size + size / 4 + HEADROOM_BYTES;
+        let log_device = self.wal_dir.as_ref().map(rustix::fs::statvfs).transpose()?;
         Err(io::Error::other(if ctx.alarms.corrupt() {
             "the CORRUPT alarm is active; repair the member that differs, and disarm it".to_owned()
         } else if is_mounted || member.is_symlink() {
@@ -169,6 +170,8 @@ impl Preparer {
             format!("the member cannot write to {root}: {error}")
         } else if free < needed {
             format!("{root} has {} MiB free, and etcd's directory needs {} MiB", free >> 20, needed >> 20)
+        } else if log_device.is_some_and(|it| it.f_bavail * it.f_frsize < HEADROOM_BYTES) {
+            format!("--wal-dir has less than {} MiB free, which etcd's WAL needs", HEADROOM_BYTES >> 20)
         } else {
             return Ok(());
         }))

@@ -252,7 +252,8 @@ async fn fill_log(log: &Log, source: &Source, converter: &mut Converter, history
         }
         last = wal::Position { index: entry.index, term: entry.term };
         let remedy = "start etcd on this directory, let it catch up, stop it with SIGTERM, and try again";
-        let payload = converter.convert(&entry).map_err(|error| Error::Invalid(format!("{error}; {remedy}")))?;
+        let payload = converter.convert(&entry).and_then(|it| converter.require_certain_members().map(|()| it));
+        let payload = payload.map_err(|error| Error::Invalid(format!("{error}; {remedy}")))?;
         let id = LogId { term: entry.term, index: entry.index - 1 };
         committed = Some(id).filter(|_| entry.index <= state.commit).or(committed);
         pending_bytes += payload.len() + ENTRY_OVERHEAD_BYTES;

@@ -103,6 +103,8 @@ pub(super) struct Converter {
     pub(super) cluster_version: String,
     /// Whether etcd 3.5 or later has written the database. In a cluster of version 3.4, it applies entries by its own rules.
     pub(super) is_from_3_5_on: bool,
+    /// The first converted entry that adds a second learner, which etcd has accepted or not by its `--max-learners`.
+    doubtful: Option<u64>,
 }
 
 impl Converter {
@@ -146,11 +148,24 @@ impl Converter {
         self.roster.change(&change, learners_max).map(drop).map_err(invalid(entry))
     }
 
+    /// Fails if the members may not be etcd's. No file shows the flag that etcd had, and members that differ could split the cluster.
+    pub(super) fn require_certain_members(&self) -> Result<(), Error> {
+        self.doubtful.map_or(Ok(()), |index| {
+            let problem = "adds a second learner, which etcd accepts or rejects by its --max-learners";
+            Err(Error::Invalid(format!("entry {index} of etcd's log {problem}")))
+        })
+    }
+
     /// The payload of our entry at the same position.
     pub(super) fn convert(&mut self, entry: &Entry) -> Result<Bytes, Error> {
         if entry.kind != raftpb::ENTRY_NORMAL {
+            let learners = |roster: &Roster| roster.members.values().filter(|it| it.is_learner).count();
+            let before = learners(&self.roster);
             if !self.roster.change(&conf_change(entry)?, self.learners_max).map_err(invalid(entry))? {
                 return Ok(seed::blank_entry());
+            }
+            if learners(&self.roster) > before.max(1) {
+                self.doubtful.get_or_insert(entry.index);
             }
             return seed::membership_entry(self.roster.nodes()).map_err(invalid(entry));
         }
@@ -252,6 +267,21 @@ mod tests {
         let mut converter = Converter { learners_max: 1, ttl_min: 2, ..Converter::default() };
         let mut payload = converter.convert(&Entry { kind: 0, term: 1, index: 9, data: data.into() })?;
         Ok(apply::decode_header(&mut payload).ok().map(|_| Proposal::decode(&mut payload).unwrap()))
+    }
+
+    #[test]
+    fn a_second_learner_is_rejected_before_3_6_and_doubtful_from_then_on() {
+        for is_from_3_6_on in [false, true] {
+            let mut converter = Converter::new(true, is_from_3_6_on, Duration::from_secs(1));
+            for member in [1, 2] {
+                converter.require_certain_members().unwrap();
+                let context = format!(r#"{{"id":{member},"peerURLs":["http://m{member}:1"],"isLearner":true}}"#).into();
+                // `ConfChangeAddLearnerNode`
+                let data = ConfChange { kind: 3, member, context, ..Default::default() }.encode_to_vec().into();
+                converter.convert(&Entry { kind: raftpb::ENTRY_CONF_CHANGE, term: 1, index: member, data }).unwrap();
+            }
+            assert_eq!(converter.require_certain_members().is_err(), is_from_3_6_on);
+        }
     }
 
     #[test]

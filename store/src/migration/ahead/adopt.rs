@@ -88,9 +88,11 @@ fn catch_up(replica: &mut Replica, wal: &Wal, backend: &Backend) -> Result<(), E
     {
         return doubt(format!("the WAL has another term than the state at entry {index} or {stored}"));
     }
-    // All restores of a member have the same ids, index and term.
-    let Some(expected) = replica.provenance.digest else {
-        return doubt("it ends at a snapshot, so no entry shows that it is from this directory".to_owned());
+    // All restores of a member have the same ids, and the same entries in term 1.
+    let Some(expected) = replica.provenance.digest.filter(|_| prepared.term > 1) else {
+        return doubt(
+            "it ends at a snapshot or a restore, so no entry shows that it is from this directory".to_owned(),
+        );
     };
     let (mut entries, mut group, mut bytes) = (wal.entries_after(index.saturating_sub(1))?, Vec::new(), 0);
     if entries.next().transpose()?.map(|entry| digest(&entry)) != Some(expected) {

@@ -72,6 +72,7 @@ impl Tip {
         if rules(&self.converter) != rules(&replica.converter) {
             return Err(Error::Invalid("etcd's version or its election timeout has changed".to_owned()));
         }
+        replica.converter.require_certain_members()?;
         let Some(what) = self.difference(replica)? else { return Ok(()) };
         Err(Error::Invalid(format!(
             "{what} of etcd's database at entry {} is not that of the converted state",
