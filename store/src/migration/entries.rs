@@ -277,7 +277,7 @@ mod tests {
                 converter.require_certain_members().unwrap();
                 let context = format!(r#"{{"id":{member},"peerURLs":["http://m{member}:1"],"isLearner":true}}"#).into();
                 // `ConfChangeAddLearnerNode`
-                let data = ConfChange { kind: 3, member, context, ..Default::default() }.encode_to_vec().into();
+                let data = ConfChange { kind: 3, member, context }.encode_to_vec().into();
                 converter.convert(&Entry { kind: raftpb::ENTRY_CONF_CHANGE, term: 1, index: member, data }).unwrap();
             }
             assert_eq!(converter.require_certain_members().is_err(), is_from_3_6_on);
