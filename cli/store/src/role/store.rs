@@ -40,10 +40,15 @@ const SHUTDOWN_MAX: Duration = Duration::from_secs(5);
 
 /// Runs the role with the words that follow its name.
 pub fn run(args: Vec<OsString>) -> ExitCode {
+    with_settings(args, run_server)
+}
+
+/// Reads etcd's flags, variables and file, and runs `command` on them. It returns the exit status.
+fn with_settings(args: Vec<OsString>, command: fn(Serve) -> anyhow::Result<u8>) -> ExitCode {
     match etcd_flags::parse(args, std::env::vars_os(), |path| std::fs::read(path)) {
         Ok(Request::Help) => print(&etcd_flags::usage()),
         Ok(Request::Version) => print(&etcd_flags::version()),
-        Ok(Request::Serve(serve)) => match run_server(*serve) {
+        Ok(Request::Serve(serve)) => match command(*serve) {
             Ok(status) => ExitCode::from(status),
             Err(error) => {
                 complain(format_args!("{error:#}"));

@@ -7,9 +7,9 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 
-use super::{SHUTDOWN_MAX, offer_failpoints};
-use crate::etcd_flags::{self, LogFormat, LogLevel, LogOutput, Logging, Request, Serve};
-use crate::role::process::{complain, print, raise_open_files_limit};
+use super::{SHUTDOWN_MAX, offer_failpoints, with_settings};
+use crate::etcd_flags::{LogFormat, LogLevel, LogOutput, Logging, Serve};
+use crate::role::process::raise_open_files_limit;
 use crate::shutdown::{Ending, Shutdown};
 use crate::telemetry;
 
@@ -26,21 +26,7 @@ pub struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> ExitCode {
-    match etcd_flags::parse(args.flags.clone(), std::env::vars_os(), |path| std::fs::read(path)) {
-        Ok(Request::Help) => print(&etcd_flags::usage()),
-        Ok(Request::Version) => print(&etcd_flags::version()),
-        Ok(Request::Serve(serve)) => match convert(&serve) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(error) => {
-                complain(format_args!("{error:#}"));
-                ExitCode::FAILURE
-            }
-        },
-        Err(error) => {
-            complain(&error);
-            ExitCode::from(error.exit_status())
-        }
-    }
+    with_settings(args.flags.clone(), |serve| convert(&serve).map(|()| 0))
 }
 
 fn convert(serve: &Serve) -> anyhow::Result<()> {
