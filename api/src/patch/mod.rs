@@ -228,6 +228,12 @@ fn strategically(object: &Object, body: &[u8], how: How<'_>) -> Result<Patched, 
     let shown =
         || go(&Value::Map(codec::decode_free(body, Unknown::Ignore).map(|body| body.fields).unwrap_or_default()));
     strategic::merge(ty, &mut fields, patch.fields).map_err(refused)?;
+    // Upstream converts the result into the request's type, whatever kind it names. Ansible names a Deployment to `/scale`.
+    for name in ["apiVersion", "kind"] {
+        if fields.text(name).is_some() {
+            fields.remove(name);
+        }
+    }
     let fields = Value::Map(fields);
     decoded(object, &written(&fields), shown, patch.problems, untouched, how).map_err(|status| {
         let complaint = fields.as_map().and_then(|fields| converter::complaint(ty, fields));

@@ -191,3 +191,19 @@ fn a_strategic_patch_gives_the_same_as_with_the_whole_object_decoded_again() {
         assert_eq!(patched.object.fields, expected, "{body}");
     }
 }
+
+#[test]
+fn only_a_strategic_patch_may_name_another_kind() {
+    let scale = |replicas: u8| {
+        let head = r#""apiVersion":"autoscaling/v1","kind":"Scale","metadata":{"name":"a"}"#;
+        object(&format!(r#"{{{head},"spec":{{"replicas":{replicas}}}}}"#))
+    };
+    for body in [
+        r#"{"kind":"Deployment","metadata":{"name":"a"},"spec":{"replicas":3}}"#,
+        r#"{"apiVersion":"apps/v1","kind":"Deployment","spec":{"replicas":3}}"#,
+    ] {
+        let patched = patch(Kind::Strategic, &scale(1), body.as_bytes(), Strictness::Strict).unwrap();
+        assert_eq!(patched, Patched { object: scale(3), warnings: Vec::new() });
+        assert_eq!(said(patch(Kind::Merge, &scale(1), body.as_bytes(), Strictness::Ignore)).0, 422);
+    }
+}
