@@ -33,6 +33,7 @@ use super::impersonation::impersonate;
 use super::lanes::{Lanes, Place};
 use super::login::Credentials;
 use super::permit::{FENCE_HEADER, FENCE_HOLDER_HEADER, FENCED_MEDIA_TYPE, Permit};
+use super::pinned_user::PinnedUser;
 use super::refusal::refusal;
 use super::response::{self, BodyError, ERROR_MIB_MAX, SUCCESS_MIB_MAX};
 use super::retry;
@@ -95,6 +96,7 @@ struct Shared {
     server: Uri,
     lanes: Lanes,
     credentials: Arc<Credentials>,
+    user: Option<Arc<PinnedUser>>,
     /// The serial number of the login that the connections were made with.
     login: AtomicU64,
     /// Those of impersonation.
@@ -137,9 +139,9 @@ impl Client {
             return Err(unusable(&config, "it must begin with http:// or https://"));
         }
         let headers = impersonate(&config.impersonation).map_err(|error| unusable(&config, error))?;
-        let Extras { proxy, credentials } = Extras::of(&config.login);
+        let Extras { proxy, credentials, user } = Extras::of(&config.login);
         let connector = Connector::Network(Arc::new(Network { config, proxy, credentials: Arc::clone(&credentials) }));
-        Client::over(server, connector, credentials, headers, options)
+        Client::over(server, connector, credentials, user, headers, options)
     }
 
     /// Of a server in this process.
@@ -149,13 +151,14 @@ impl Client {
     pub fn piped(pipe: Pipe, options: Options) -> Result<Client, Error> {
         let credentials = Arc::new(Credentials::new(super::config::Login::None));
         let server = Uri::from_static("http://in-process");
-        Client::over(server, Connector::Pipe(pipe), credentials, HeaderMap::new(), options)
+        Client::over(server, Connector::Pipe(pipe), credentials, None, HeaderMap::new(), options)
     }
 
     fn over(
         server: Uri,
         connector: Connector,
         credentials: Arc<Credentials>,
+        user: Option<Arc<PinnedUser>>,
         headers: HeaderMap,
         options: Options,
     ) -> Result<Client, Error> {
@@ -163,6 +166,7 @@ impl Client {
             server,
             lanes: Lanes::new(connector),
             credentials,
+            user,
             login: AtomicU64::new(0),
             headers,
             limit: (options.rate, options.burst),
@@ -403,6 +407,9 @@ impl Client {
         }
         if let Some(authorization) = self.shared.credentials.authorization().await? {
             headers.insert(AUTHORIZATION, authorization);
+        }
+        if let Some(user) = &self.shared.user {
+            Box::pin(user.check(server, headers.clone(), &self.shared.credentials, &self.shared.lanes)).await?;
         }
         if let Some(cause) = Cause::current().filter(|_| call.method != Method::GET)
             && let Ok(mut value) = HeaderValue::try_from(cause.header())

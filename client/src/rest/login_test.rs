@@ -51,12 +51,13 @@ async fn config(folder: &std::path::Path) -> Config {
         echo "{apiVersion: v1, status: {token: '$(wc -l < runs)'}}""#;
     let file = serde_json::json!({
         "contexts": [{"name": "x", "context": {"cluster": "x", "user": "x"}}],
-        "clusters": [{"name": "x", "cluster": {"server": url, "proxy-url": url}}],
+        "clusters": [{"name": "x", "cluster": {"server": "https://unused", "proxy-url": url}}],
         "users": [{"name": "x", "user": {"exec": {"apiVersion": "v1", "command": "sh", "args": ["-c", script, folder]}}}],
     });
     let mut kubeconfig = Kubeconfig::default().interactive();
     kubeconfig.add("config".as_ref(), file.to_string().as_bytes()).unwrap();
-    kubeconfig.config(Some("x")).unwrap()
+    // A kubeconfig gives no login to a server without TLS.
+    Config { server: url, ..kubeconfig.config(Some("x")).unwrap() }
 }
 
 #[tokio::test]

@@ -39,6 +39,7 @@ mod lanes;
 mod login;
 mod options;
 mod permit;
+mod pinned_user;
 mod protobuf;
 mod proxy;
 mod raw;

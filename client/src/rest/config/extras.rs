@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use super::{Config, Login, TokenSource, Tokens};
 use crate::rest::error::BoxError;
 use crate::rest::login::Credentials;
+use crate::rest::pinned_user::PinnedUser;
 use crate::rest::proxy::Proxy;
 
 /// A proxy and credentials.
@@ -17,12 +18,16 @@ use crate::rest::proxy::Proxy;
 pub struct Extras {
     pub(in crate::rest) proxy: Proxy,
     pub(in crate::rest) credentials: Arc<Credentials>,
+    pub(in crate::rest) user: Option<Arc<PinnedUser>>,
 }
 
 impl Extras {
     pub(in crate::rest) fn of(login: &Login) -> Extras {
-        let plain = || Extras { proxy: Proxy::Direct, credentials: Arc::new(Credentials::new(login.clone())) };
-        Extras::within(login).cloned().unwrap_or_else(plain)
+        Extras::within(login).cloned().unwrap_or_else(|| Extras::direct(Credentials::new(login.clone())))
+    }
+
+    fn direct(credentials: Credentials) -> Extras {
+        Extras { proxy: Proxy::Direct, credentials: Arc::new(credentials), user: None }
     }
 
     fn within(login: &Login) -> Option<&Extras> {
@@ -38,7 +43,7 @@ impl Extras {
     }
 
     pub(super) fn login(credentials: Credentials) -> Login {
-        Login::Tokens(Tokens(Arc::new(Extras { proxy: Proxy::Direct, credentials: Arc::new(credentials) })))
+        Login::Tokens(Tokens(Arc::new(Extras::direct(credentials))))
     }
 }
 
@@ -67,6 +72,15 @@ impl Config {
     #[must_use]
     pub fn with_environment_proxy(self) -> Config {
         Config { login: Extras::around(self.login, Proxy::Environment), ..self }
+    }
+
+    /// Ties all clients of the result to the user of their first request. Renewed credentials are used only if the server
+    /// takes them for that user; otherwise requests fail with [`crate::rest::Error::Credentials`].
+    #[must_use]
+    pub fn with_pinned_user(self) -> Config {
+        let user = PinnedUser::new(self.identity.clone().map(|(certificate, _)| certificate));
+        let extras = Extras { user: Some(Arc::new(user)), ..Extras::of(&self.login) };
+        Config { login: Login::Tokens(Tokens(Arc::new(extras))), ..self }
     }
 
     /// The kubeconfig's `proxy-url`. It may hold a password.

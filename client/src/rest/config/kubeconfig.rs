@@ -122,7 +122,7 @@ impl Kubeconfig {
         Ok(())
     }
 
-    /// What a context says; the current one when `None`.
+    /// What a context says; the current one when `None`. As in kubectl, an `http://` server gets no login.
     ///
     /// # Errors
     /// When the context, or what it names, is not there or cannot be used.
@@ -154,7 +154,9 @@ impl Kubeconfig {
             match part("user", name, &self.users) {
                 Ok(entry) => {
                     user(&entry, &mut config)?;
-                    config.login = self.login(&server, &entry, &config)?;
+                    if config.uses_tls() {
+                        config.login = self.login(&server, &entry, &config)?;
+                    }
                 }
                 // kubectl goes on without credentials, which an authenticating proxy does not need.
                 Err(_) if self.is_interactive && user_name.is_none() => {}
@@ -374,6 +376,19 @@ users:
         let Login::Exec(plugin) = config.login else { panic!("{:?}", config.login) };
         assert_eq!((plugin.command, plugin.arguments), ("/etc/k/./bin/login".into(), vec!["-x".to_owned()]));
         assert_eq!((config.impersonation.user.as_str(), config.impersonation.groups.len()), ("jane", 1));
+    }
+
+    #[test]
+    fn a_server_without_tls_gets_no_login() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for login in ["token: t", "tokenFile: t", "username: a, password: b", "exec: {command: login}"] {
+            let text = FILE.replace("a2V5", &format!("a2V5, as: jane, {login}"));
+            let plain = parsed(&[("a", &text.replace("https://", "http://"))]).config(None).unwrap();
+            assert_eq!((plain.login, plain.impersonation.user.as_str()), (Login::None, "jane"), "{login}");
+            std::fs::write(&file, text).unwrap();
+            let through = |master| Config::of_component(Some(file.path()), Some(master)).unwrap().login;
+            assert!(through("http://a") == Login::None && through("https://a") != Login::None, "{login}");
+        }
     }
 
     #[test]

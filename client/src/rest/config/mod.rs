@@ -231,6 +231,10 @@ impl Config {
         if let Some(master) = master {
             master.clone_into(&mut config.server);
         }
-        Ok(config)
+        Ok(if config.uses_tls() { config } else { config.with_login(Login::None) })
+    }
+
+    fn uses_tls(&self) -> bool {
+        self.server.split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("https"))
     }
 }
