@@ -3,6 +3,7 @@
 //! No response is read beyond a limit: not a manifest, a token or an error.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fairlead_task::spawn_blocking;
@@ -170,6 +171,8 @@ pub(crate) struct Repository {
     credentials: Credentials,
     /// What requests carry once a server has asked for it, by origin.
     authorizations: Mutex<HashMap<String, Credentials>>,
+    /// Whether the credentials were kept from a token service without TLS.
+    has_withheld: AtomicBool,
 }
 
 impl Repository {
@@ -196,11 +199,16 @@ impl Repository {
             tls: endpoint.tls.clone(),
             credentials: credentials.clone(),
             authorizations: Mutex::default(),
+            has_withheld: AtomicBool::new(false),
         };
         match (repository.manifest(version).await, https_error) {
             // That is how a TLS port responds to plain HTTP.
             (Err(error), Some(cause)) if error.to_string().contains("400 Bad Request") => {
                 failed(format!("over HTTPS: {cause}; over HTTP: {error}"))
+            }
+            (Err(error), _) if repository.has_withheld.load(Ordering::Relaxed) => {
+                Err(error
+                    .during("the credentials were not sent, because the registry's token service has an http:// URL"))
             }
             (manifest, _) => Ok((repository, manifest?)),
         }
@@ -288,6 +296,11 @@ impl Repository {
         send(&|| client.post(url.clone()).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(body())).await
     }
 
+    /// Whether a request would be unencrypted although the registry is reached over HTTPS.
+    fn would_downgrade(&self, url: &Url) -> bool {
+        self.base.starts_with("https:") && url.scheme() != "https"
+    }
+
     async fn token(&self, challenge: &HashMap<String, String>, credentials: &Credentials) -> Result<Credentials> {
         let Some(realm) = challenge.get("realm") else { return failed("the registry's challenge has no realm") };
         // A proxy may know the repository by another name. That comes first, for servers that read only one scope.
@@ -297,10 +310,15 @@ impl Repository {
         query.push(("scope", &own));
         query.extend(challenge.get("service").map(|service| ("service", service.as_str())));
         let url = Url::parse_with_params(realm, &query).context("invalid realm in the registry's challenge")?;
-        let response = match credentials {
+        // The pull goes on without credentials, which suffices for a public image.
+        let withholds = self.would_downgrade(&url) && !matches!(credentials, Credentials::Anonymous);
+        let response = match if withholds { &Credentials::Anonymous } else { credentials } {
             Credentials::IdentityToken(token) => self.exchange(url, token).await?,
-            _ => self.follow(url, credentials.clone(), &|request: RequestBuilder| request).await?,
+            credentials => self.follow(url, credentials.clone(), &|request: RequestBuilder| request).await?,
         };
+        if withholds {
+            self.has_withheld.store(true, Ordering::Relaxed);
+        }
         let response = require_success(response).await?;
         let body: Value = serde_json::from_slice(&read_body(response, "token", MAX_MESSAGE).await?)
             .context("invalid token response from the registry")?;

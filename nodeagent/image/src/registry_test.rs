@@ -228,6 +228,14 @@ fn test_file(name: &str) -> Vec<u8> {
 }
 
 fn serve_tls(name: &str, clients: ClientVerifier) -> String {
+    serve_tls_with(name, clients, |_| ok("manifest"))
+}
+
+fn serve_tls_with(
+    name: &str,
+    clients: ClientVerifier,
+    respond: impl Fn(&str) -> (String, String) + Send + 'static,
+) -> String {
     let key = PrivateKey::from_pem(&test_file(&format!("{name}.key"))).unwrap();
     let pair = certified_key(pem::certificates(&test_file(&format!("{name}.crt"))), &key).unwrap();
     let builder = rustls::ServerConfig::builder_with_provider(Arc::new(fairlead_tls::provider()));
@@ -238,8 +246,11 @@ fn serve_tls(name: &str, clients: ClientVerifier) -> String {
     std::thread::spawn(move || {
         for socket in listener.incoming().flatten() {
             let mut stream = rustls::StreamOwned::new(rustls::ServerConnection::new(config.clone()).unwrap(), socket);
-            if stream.read(&mut [0; 8192]).is_ok() {
-                drop(stream.write_all(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 8\r\n\r\nmanifest"));
+            let mut request = [0; 8192];
+            if let Ok(count) = stream.read(&mut request) {
+                let (head, body) = respond(&String::from_utf8_lossy(&request[..count]));
+                let head = format!("HTTP/1.1 {head}\r\nConnection: close\r\nContent-Length: {}", body.len());
+                drop(stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()));
             }
         }
     });
@@ -334,4 +345,25 @@ async fn an_identity_token_is_exchanged() {
     });
     let resolved = resolve_as(&address.await, &Credentials::IdentityToken("a&b".into()), true).await;
     assert_eq!(resolved.unwrap().1, b"manifest");
+}
+
+#[tokio::test]
+async fn the_credentials_of_an_https_registry_do_not_go_to_an_http_token_service() {
+    let tokens = serve(|_, request| match request.contains("Basic") || request.contains("refresh_token") {
+        true => ok(r#"{"token": "private"}"#),
+        false => ok(r#"{"token": "public"}"#),
+    });
+    let tokens = tokens.await;
+    for credentials in [Credentials::Basic("u".into(), "p".into()), Credentials::IdentityToken("r".into())] {
+        for (needed, works) in [("Bearer public", true), ("Bearer private", false)] {
+            let tokens = tokens.clone();
+            let respond =
+                move |request: &str| if request.contains(needed) { ok("manifest") } else { challenge(&tokens) };
+            let address = serve_tls_with("rsa", ClientVerifier::unverified(Vec::new()), respond);
+            match resolve_as(&address, &credentials, true).await {
+                Ok(_) => assert!(works),
+                Err(error) => assert!(!works && error.to_string().contains("has an http:// URL"), "{error}"),
+            }
+        }
+    }
 }
