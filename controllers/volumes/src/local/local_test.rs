@@ -131,9 +131,7 @@ async fn impossible_claims_get_an_event_and_no_volume() {
 async fn the_class_needs_an_offer_and_does_not_replace_a_default() {
     let cluster = Cluster::new();
     cluster.create(Node::named("", "plain"));
-    let mut other = plan::class(true);
-    other.set_name("other");
-    cluster.create(other);
+    cluster.create(plan::class("other", true));
     let idle = cluster.start(run);
     cluster.advance(5).await;
     assert_eq!(cluster.writes(), [""; 0]);
@@ -141,4 +139,20 @@ async fn the_class_needs_an_offer_and_does_not_replace_a_default() {
     let _running = start(&cluster);
     cluster.advance(5).await;
     assert!(!plan::is_default(&cluster.get("local")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claim_of_k3s_class_gets_that_class_and_a_volume() {
+    let cluster = Cluster::new();
+    let _running = start(&cluster);
+    cluster.advance(5).await;
+    assert!(cluster.find::<StorageClass>("local-path").is_none());
+    let spec = "{storageClassName: local-path, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}";
+    let name = plan::volume_name(&cluster.create(parse(&format!("metadata: {{name: c}}\nspec: {spec}"))));
+    cluster.advance(5).await;
+    assert!(!plan::is_default(&cluster.get("local-path")));
+    let handed = [("volume.kubernetes.io/storage-provisioner", plan::PROVISIONER), (plan::SELECTED_NODE, "w")];
+    cluster.edit::<PersistentVolumeClaim>("c", |claim| claim.metadata_mut().set_annotations(handed));
+    cluster.advance(5).await;
+    assert_eq!(cluster.get::<PersistentVolume>(&name).spec().storage_class_name(), "local-path");
 }

@@ -31,7 +31,10 @@ const ENDING_BY_NODE: Index<PersistentVolume> = Index::new("local-ending", |volu
 });
 
 const WAITING_BY_CLASS: Index<PersistentVolumeClaim> = Index::new("local-waiting", |claim| {
-    plan::is_waiting(claim).then(|| plan::class_of(claim).to_owned()).into_iter().collect()
+    (plan::is_waiting(claim) || plan::needs_k3s_class(claim))
+        .then(|| plan::class_of(claim).to_owned())
+        .into_iter()
+        .collect()
 });
 
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -71,6 +74,9 @@ pub(crate) async fn run(context: Context) -> Result<(), Error> {
     let claims = controller.watch::<PersistentVolumeClaim>(|delta, queue| {
         if plan::is_waiting(delta.object()) && !matches!(delta, Delta::Deleted(_)) {
             queue.add(Work::Claim(delta.key()));
+        }
+        if plan::needs_k3s_class(delta.object()) {
+            queue.add(Work::DefaultClass);
         }
     });
     let volumes = controller.watch::<PersistentVolume>(|delta, queue| {
@@ -113,10 +119,16 @@ async fn is_abandoned(volume: &PersistentVolume, writer: &Writer) -> Result<bool
 
 impl Provisioner {
     async fn ensure_class(&self, writer: &Writer) -> Result<(), Error> {
-        if self.classes.named("", plan::CLASS).is_none()
-            && self.nodes.list().iter().any(|node| plan::directory(node).is_some())
-        {
-            writer.create(&plan::class(!self.classes.list().iter().any(|class| plan::is_default(class)))).await?;
+        let is_missing = |name| {
+            self.classes.named("", name).is_none()
+                && self.nodes.list().iter().any(|node| plan::directory(node).is_some())
+        };
+        if is_missing(plan::CLASS) {
+            let is_default = !self.classes.list().iter().any(|class| plan::is_default(class));
+            writer.create(&plan::class(plan::CLASS, is_default)).await?;
+        }
+        if !self.claims.indexed(&WAITING_BY_CLASS, plan::K3S_CLASS).is_empty() && is_missing(plan::K3S_CLASS) {
+            writer.create(&plan::class(plan::K3S_CLASS, false)).await?;
         }
         Ok(())
     }

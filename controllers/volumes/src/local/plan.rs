@@ -9,6 +9,8 @@ use fairlead_typed::storage_v1::StorageClass;
 
 pub(super) const PROVISIONER: &str = "fairlead.io/local";
 pub(super) const CLASS: &str = "local";
+/// k3s's class. It is created only for a claim that names it, so that Rancher's provisioner can be installed with its own.
+pub(super) const K3S_CLASS: &str = "local-path";
 /// Keeps a volume until its node has deleted the data.
 pub(super) const FINALIZER: &str = "fairlead.io/local-volume";
 /// On a Node: a label for the class's topology, and an annotation with the directory.
@@ -61,6 +63,11 @@ pub(super) fn is_waiting(claim: &PersistentVolumeClaim) -> bool {
         && !claim.is_terminating()
 }
 
+/// Whether a claim of k3s's class has no volume yet.
+pub(super) fn needs_k3s_class(claim: &PersistentVolumeClaim) -> bool {
+    class_of(claim) == K3S_CLASS && claim.spec().volume_name().is_empty() && !claim.is_terminating()
+}
+
 pub(super) fn class_of(claim: &PersistentVolumeClaim) -> &str {
     let named = claim.annotation("volume.beta.kubernetes.io/storage-class").or(claim.spec().storage_class_name());
     named.unwrap_or_default()
@@ -76,9 +83,9 @@ pub(super) fn is_default(class: &StorageClass) -> bool {
         .any(|key| class.annotation(key) == Some("true"))
 }
 
-pub(super) fn class(is_default: bool) -> StorageClass {
+pub(super) fn class(name: &str, is_default: bool) -> StorageClass {
     let offered = TopologySelectorLabelRequirement::default().with_key(OFFER).with_values(["true"]);
-    let mut class = StorageClass::named("", CLASS)
+    let mut class = StorageClass::named("", name)
         .with_provisioner(PROVISIONER)
         .with_reclaim_policy("Delete")
         .with_allow_volume_expansion(true)
