@@ -11,6 +11,7 @@ mod bootstrap;
 mod certificates;
 mod endpoints;
 mod finalizer;
+mod ignored;
 mod node;
 mod resource_claim;
 mod service_cidr;
@@ -57,4 +58,5 @@ pub const CONTROLLERS: &[(&str, Start)] = &[
     ("certificatesigningrequest-cleaner-controller", start!(certificates::cleaner::run)),
     ("bootstrap-signer-controller", start!(bootstrap::signer::run)),
     ("token-cleaner-controller", start!(bootstrap::cleaner::run)),
+    ("ignored-settings-controller", start!(ignored::run)),
 ];

@@ -24,7 +24,7 @@ root-ca-certificate-publisher-controller kube-apiserver-serving-clustertrustbund
 ephemeral-volume-controller storageversion-garbage-collector-controller resourceclaim-controller
 device-taint-eviction-controller legacy-serviceaccount-token-cleaner-controller
 validatingadmissionpolicy-status-controller service-cidr-controller storage-version-migrator-controller
-selinux-warning-controller local-volume-provisioner-controller";
+selinux-warning-controller local-volume-provisioner-controller ignored-settings-controller";
 
 /// Those of this crate.
 pub(super) const OURS: [&str; 7] = [
