@@ -1,9 +1,12 @@
-//! Finds the values of Secrets in any object: in its fields, and in JSON or YAML within its strings.
+//! Finds the values of Secrets in any object: in its fields, and in JSON or YAML within its strings, also in base64.
 
+use fairlead_api::base64;
 use serde_json::Value;
 
 /// JSON within strings nests without bound, so a string below this depth is masked unread if it may hold a Secret.
 const DEPTH_MAX: usize = 128;
+/// No manifest of a Secret is shorter in base64, and no tool wraps base64 into shorter lines.
+const BASE64_MIN: usize = 32;
 
 /// Gives what stands for a secret value, from its place in the object and its text.
 pub type Mask<'a> = &'a mut dyn FnMut(&str, &str) -> String;
@@ -13,7 +16,7 @@ pub fn mask(value: &mut Value, with: Mask<'_>) -> bool {
     mask_at(value, &mut String::new(), 0, with)
 }
 
-/// Whether a string, such as the last-applied annotation, holds a Secret as JSON or YAML.
+/// Whether a string, such as the last-applied annotation, holds a Secret as JSON or YAML, or the base64 of that.
 pub fn is_embedded_in(text: &str) -> bool {
     is_embedded_at(text, 0)
 }
@@ -22,6 +25,28 @@ fn is_embedded_at(text: &str, depth: usize) -> bool {
     let has_secret = |mut value| mask_at(&mut value, &mut String::new(), depth + 1, &mut |_, _| String::new());
     text.contains("Secret")
         && (depth > DEPTH_MAX || serde_json::from_str(text).map_or_else(|_| resembles_secret(text), has_secret))
+        || base64_runs(text).into_iter().any(|run| is_embedded_at(&decoded(run), depth + 1))
+}
+
+/// The stretches of a string that can be base64, without padding. Wrapped lines are joined.
+fn base64_runs(text: &str) -> Vec<String> {
+    let (mut runs, mut continues) = (Vec::<String>::new(), false);
+    let is_separator = |each: char| !each.is_ascii_alphanumeric() && each != '+' && each != '/';
+    for word in text.split(r"\n").flat_map(|line| line.split(is_separator)).filter(|word| !word.is_empty()) {
+        match runs.last_mut().filter(|_| continues) {
+            Some(run) => run.push_str(word),
+            None if word.len() >= BASE64_MIN => runs.push(word.to_owned()),
+            None => {}
+        }
+        continues = word.len() >= BASE64_MIN && word.len().is_multiple_of(4);
+    }
+    runs
+}
+
+fn decoded(mut run: String) -> String {
+    // Zero bits complete the last group, and decode to bytes after the end of the manifest.
+    run.extend(std::iter::repeat_n('A', run.len().next_multiple_of(4) - run.len()));
+    String::from_utf8_lossy(&base64::decode(&run).unwrap_or_default()).trim_end_matches('\0').to_owned()
 }
 
 /// A manifest in a string is often a template or a part of a script, which no YAML parser takes.
@@ -83,6 +108,13 @@ fn mask_at(value: &mut Value, place: &mut String, depth: usize, with: Mask<'_>) 
 mod tests {
     use super::*;
 
+    fn encode(text: &str) -> String {
+        let value = fairlead_typed::Bytes(text.into());
+        let secret = fairlead_typed::core_v1::Secret::default().with_data([("a", value)]);
+        let json: Value = serde_json::from_slice(&fairlead_api::json::encode(&secret, None)).unwrap();
+        json["data"]["a"].as_str().unwrap().to_owned()
+    }
+
     #[test]
     fn a_secret_is_found_in_any_notation_but_a_reference_is_not() {
         for (text, expected) in [
@@ -98,7 +130,18 @@ mod tests {
             ("kind: ExternalSecret\nstore: {kind: SecretStore}\ndata: []", false),
             (r#"{"ref": {"kind": "Secret"}, "data": {"a": "b"}}"#, false),
         ] {
-            assert_eq!(is_embedded_in(text), expected, "{text}");
+            let encoded = encode(text);
+            let lines: Vec<_> = encoded.as_bytes().chunks(64).map(String::from_utf8_lossy).collect();
+            for form in [
+                text.to_owned(),
+                encode(&encoded),
+                format!("echo {encoded} | base64 -d | kubectl apply -f-"),
+                format!("manifest: |\n  {}\n", lines.join("\n  ")),
+                serde_json::json!({"binaryData": {"manifest": lines.join("\n")}}).to_string(),
+                encoded,
+            ] {
+                assert_eq!(is_embedded_in(&form), expected, "{form}");
+            }
         }
     }
 }
