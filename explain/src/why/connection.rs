@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use fairlead_typed::core_v1::{Namespace, Pod, PodSpec, Service, ServicePort};
+use fairlead_typed::core_v1::{Namespace, Node, Pod, PodSpec, Service, ServicePort};
 use fairlead_typed::networking_v1::{NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort};
 use fairlead_typed::{IntOrString, Kind as _, List};
 use ipnet::IpNet;
@@ -10,6 +10,11 @@ use ipnet::IpNet;
 use super::context::Lookup;
 use super::workloads::selector_text;
 use super::{Context, Report, Verdict, best, examine, id, names, pairs, ports, problem, services, suspect, unknown};
+
+/// The labels that the built-in ingress has for a policy, which are those of k3s's.
+const PROXY_LABELS: [(&str, &str); 2] =
+    [("app.kubernetes.io/name", "traefik"), ("app.kubernetes.io/instance", "traefik-kube-system")];
+const ADD_CLIENTS: &str = "add a rule for the clients and this port";
 
 /// The destination of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -161,6 +166,7 @@ fn unadmitted(
     port: &ServicePort,
     whom: &str,
     counts: &dyn Fn(&NetworkPolicyPeer) -> bool,
+    advice: &'static str,
 ) -> Option<Report> {
     let pod = services::selected(cx, service)?.into_iter().find(|pod| pod.is_ready() && !pod.spec().host_network())?;
     let policies = isolating(cx, pod, "Ingress");
@@ -179,18 +185,39 @@ fn unadmitted(
     }
     let summary =
         format!("no ingress rule of {all} admits {whom} to port {}/{} of {}", flow.port, flow.protocol, id(pod));
-    Some(suspect("NetworkPolicy", summary).fix(cx.edit(first, "add a rule for the clients and this port")))
+    Some(suspect("NetworkPolicy", summary).fix(cx.edit(first, advice)))
 }
 
 pub(super) fn closed(cx: &Context, service: &Service, port: &ServicePort) -> Option<Report> {
-    unadmitted(cx, service, port, "any client", &|_| true)
+    unadmitted(cx, service, port, "any client", &|_| true, ADD_CLIENTS)
 }
 
 /// An ingress controller usually runs outside the namespace.
 pub(super) fn closed_to_others(cx: &Context, service: &Service, port: &ServicePort) -> Option<Report> {
-    unadmitted(cx, service, port, "a proxy outside the namespace", &|peer| {
-        peer.ip_block().is_some() || peer.namespace_selector().is_some()
-    })
+    let counts = |peer: &NetworkPolicyPeer| peer.ip_block().is_some() || peer.namespace_selector().is_some();
+    unadmitted(cx, service, port, "a proxy outside the namespace", &counts, ADD_CLIENTS)
+}
+
+/// Like [`closed_to_others`], for the built-in ingress. A node always reaches its own pods, so only the other nodes fail.
+pub(super) fn closed_to_built_in(cx: &Context, service: &Service, port: &ServicePort) -> Option<Report> {
+    let nodes = Some(cx.all::<Node>("").unwrap_or_default()).filter(|nodes| nodes.len() != 1)?;
+    let mut proxy = Pod::named("kube-system", "ingress");
+    proxy.meta_mut().set_labels(PROXY_LABELS);
+    let admits = |peer: &NetworkPolicyPeer| match peer.ip_block() {
+        None => may_match(cx, peer, service.namespace(), End { pod: Some(&proxy), address: "" }),
+        Some(_) => {
+            let mut tunnels = nodes.iter().filter_map(|node| node.spec().pod_cidr().split_once('/'));
+            nodes.is_empty() || tunnels.any(|(address, _)| may_match(cx, peer, "", End { pod: None, address }))
+        }
+    };
+    let advice = "add a rule for this port with the peer {namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: \
+                  kube-system}}, podSelector: {matchLabels: {app.kubernetes.io/name: traefik}}}";
+    let report = unadmitted(cx, service, port, "the built-in ingress of other nodes", &admits, advice)?;
+    Some(report.evidence([
+        "a node that runs none of these pods responds with 502".to_owned(),
+        "selectors see the ingress as Traefik in kube-system".to_owned(),
+        "an ipBlock must cover the first address of each pod CIDR, or without a tunnel the nodes' addresses".to_owned(),
+    ]))
 }
 
 pub(super) fn policy(cx: &Context, policy: &NetworkPolicy) -> Report {

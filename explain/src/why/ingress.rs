@@ -5,6 +5,7 @@ use fairlead_typed::core_v1::{Event, Secret, Service};
 use fairlead_typed::networking_v1::{HTTPIngressPath, Ingress, IngressClass, IngressServiceBackend, IngressTLS};
 use x509_parser::extensions::GeneralName;
 
+use super::connection::{closed_to_built_in, closed_to_others, isolating};
 use super::context::{Lookup, last_seen, resource};
 use super::health::{self, last_edit};
 use super::references::{keys_of, missing, name_or_placeholder};
@@ -27,6 +28,16 @@ fn nginx<'a>(ingress: &'a Ingress, name: &str) -> Option<&'a str> {
 
 fn class_of(ingress: &Ingress) -> Option<&str> {
     ingress.spec().ingress_class_name().or(ingress.annotation("kubernetes.io/ingress.class"))
+}
+
+/// `traefik` without an IngressClass is k3s's name for it.
+fn is_built_in(cx: &Context, ingress: &Ingress) -> bool {
+    let name = class_of(ingress).unwrap_or("fairlead");
+    match cx.get::<IngressClass>("", name) {
+        Lookup::Found(class) => class.spec().controller() == "fairlead.io/ingress",
+        Lookup::Absent => class_of(ingress).is_some() && matches!(name, "fairlead" | "traefik"),
+        Lookup::Unreadable => false,
+    }
 }
 
 pub(super) fn ingress(cx: &Context, ingress: &Ingress) -> Option<Report> {
@@ -69,7 +80,10 @@ fn backend(cx: &Context, ingress: &Ingress, backend: &IngressServiceBackend) -> 
         // A controller connects to the endpoints' own ports.
         Some(port) => {
             let served = services::serving(cx, service, port).filter(|report| report.reason != "HeadlessPort");
-            best(served.into_iter().chain(super::connection::closed_to_others(cx, service, port)))?
+            let is_isolated = services::selected(cx, service)
+                .is_some_and(|pods| pods.iter().any(|pod| !isolating(cx, pod, "Ingress").is_empty()));
+            let closed = if is_isolated && is_built_in(cx, ingress) { closed_to_built_in } else { closed_to_others };
+            best(served.into_iter().chain(closed(cx, service, port)))?
         }
         None => services::no_such_port(service, &port).fix(cx.edit(ingress, "correct the port of the backend")),
     };

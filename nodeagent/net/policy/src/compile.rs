@@ -4,6 +4,9 @@
 //! from a pod's address to `return`, or to a chain that returns for what the pod's policies allow and drops the rest. Pods with
 //! the same policies share that chain. The peers of a rule are a set, so a change of a peer is a change of one element.
 //!
+//! A connection to the node's own ingress proxy is not forwarded, and only the proxy's socket tells it from a connection to any
+//! other port of the node. So `check-to-proxy` applies the egress rules to the SYN-ACK, with addresses and ports swapped.
+//!
 //! A part of a policy that cannot be used allows nothing, and the policy still isolates its pods.
 
 use std::cell::OnceCell;
@@ -13,20 +16,21 @@ use std::net::IpAddr;
 use fairlead_client::cache::Key;
 use fairlead_client::typed::{Cached, Lister};
 use fairlead_nft::{Family, Item, Name, Protocol, Ruleset, Text, text};
-use fairlead_typed::core_v1::{Namespace, Pod};
+use fairlead_typed::core_v1::{Namespace, Node, Pod};
 use fairlead_typed::networking_v1::{IPBlock, NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort};
 use fairlead_typed::{IntOrString, Kind as _, List};
 use ipnet::IpNet;
 
-use crate::Config;
 use crate::pods::{self, Holders, Leases};
 use crate::ranges::{self, Range};
+use crate::{Config, proxy};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Caches {
     pub(crate) pods: Lister<Pod>,
     pub(crate) namespaces: Lister<Namespace>,
     pub(crate) policies: Lister<NetworkPolicy>,
+    pub(crate) nodes: Lister<Node>,
 }
 
 #[derive(Debug, Default)]
@@ -42,11 +46,24 @@ pub(crate) struct Compiled {
 enum Direction {
     Egress,
     Ingress,
+    /// Egress to this node's ingress proxy, as its reply shows it.
+    ToProxy,
 }
 
 impl Direction {
+    const ALL: [Direction; 3] = [Direction::Egress, Direction::Ingress, Direction::ToProxy];
+
     fn name(self) -> &'static str {
-        if self == Direction::Egress { "egress" } else { "ingress" }
+        match self {
+            Direction::Egress => "egress",
+            Direction::Ingress => "ingress",
+            Direction::ToProxy => "to-proxy",
+        }
+    }
+
+    /// The header field with the port that was connected to.
+    fn port_field(self) -> &'static str {
+        if self == Direction::ToProxy { " sport " } else { " dport " }
     }
 
     /// The header fields with the local pod's address and with its peer's.
@@ -57,7 +74,9 @@ impl Direction {
     fn is_isolated_by(self, policy: &NetworkPolicy) -> bool {
         let types = policy.spec().policy_types();
         match self {
-            Direction::Egress => types.contains("Egress") || types.is_empty() && !policy.spec().egress().is_empty(),
+            Direction::Egress | Direction::ToProxy => {
+                types.contains("Egress") || types.is_empty() && !policy.spec().egress().is_empty()
+            }
             Direction::Ingress => types.contains("Ingress") || types.is_empty(),
         }
     }
@@ -75,26 +94,30 @@ struct Rule {
     ports: Vec<Text>,
     /// Names of the local pod's ports.
     own_ports: Vec<(Protocol, String)>,
+    /// A match for what the rule allows besides, because it selects the ingress proxies.
+    to_proxies: Option<Text>,
 }
 
 struct Compiler<'a> {
     node: &'a str,
     leases: &'a Leases,
     caches: &'a Caches,
+    /// The HTTP and the HTTPS port of the ingress proxies.
+    proxy_ports: Option<[u16; 2]>,
     /// All pods of the cluster, which only rules with selectors or named egress ports need.
     holders: &'a OnceCell<Holders>,
     named_sets: BTreeSet<Name>,
     out: Compiled,
 }
 
-pub(crate) fn compile(config: &Config, leases: &Leases, caches: &Caches) -> Compiled {
+pub(crate) fn compile(config: &Config, proxy_ports: Option<[u16; 2]>, leases: &Leases, caches: &Caches) -> Compiled {
     let (node, holders, named_sets) = (config.node_name.as_str(), &OnceCell::new(), BTreeSet::new());
-    let mut compiler = Compiler { node, leases, caches, holders, named_sets, out: Compiled::default() };
+    let mut compiler = Compiler { node, leases, caches, proxy_ports, holders, named_sets, out: Compiled::default() };
     let (mut compiled, mut policies) = (BTreeMap::new(), BTreeMap::new());
     for (address, pod) in pods::holders(node, leases, &caches.pods.on_node(node)) {
         let family = Family::of(address);
         compiler.add(Item::element(&Name::new(text!("self-", family)), text!(address, " . ", address)));
-        for direction in [Direction::Egress, Direction::Ingress] {
+        for direction in Direction::ALL {
             let Some(pod) = &pod else {
                 compiler.add(Item::mapping(&direction.pods_map(family), text!(address), text!("drop")));
                 continue;
@@ -131,7 +154,8 @@ impl Rule {
             pods::named_ports(pod, *protocol, name).map(move |port| text!(protocol, " dport ", port, " "))
         });
         let ports: Vec<Text> = self.ports.iter().cloned().chain(own).collect();
-        self.peers.iter().flat_map(|peers| ports.iter().map(move |ports| text!(peers, ports, "return"))).collect()
+        let matches = self.peers.iter().flat_map(|peers| ports.iter().map(move |ports| text!(peers, ports)));
+        matches.chain(self.to_proxies.clone()).map(|matches| text!(matches, "return")).collect()
     }
 }
 
@@ -152,7 +176,8 @@ impl<'a> Compiler<'a> {
             self.add(Item::set(&set, text!("type ", ip, " . ", ip)));
             forward.push(text!(family, " saddr . ", family, " daddr @", set, " accept"));
         }
-        for (direction, interface) in [(Direction::Egress, "iifname "), (Direction::Ingress, "oifname ")] {
+        for direction in Direction::ALL {
+            let interface = if direction == Direction::Egress { "iifname " } else { "oifname " };
             let (chain, mut rules) = (Name::new(text!("check-", direction.name())), Vec::new());
             for family in Family::ALL {
                 let map = direction.pods_map(family);
@@ -165,7 +190,13 @@ impl<'a> Compiler<'a> {
             }
             rules.extend(config.pod_interfaces.iter().map(|name| text!(interface, name, " drop")));
             self.add(Item::chain(&chain, rules));
-            forward.push(text!("jump ", chain));
+            if direction == Direction::ToProxy {
+                let (hook, rule) =
+                    (text!("type filter hook output priority 0"), text!(proxy::accepting(), "jump ", chain));
+                self.add(Item::base_chain(&Name::new("filter-output"), hook, vec![rule]));
+            } else {
+                forward.push(text!("jump ", chain));
+            }
         }
         self.add(Item::base_chain(&Name::new("filter-forward"), text!("type filter hook forward priority 0"), forward));
     }
@@ -178,17 +209,62 @@ impl<'a> Compiler<'a> {
 
     fn rules(&mut self, policy: &NetworkPolicy, direction: Direction, family: Family) -> Vec<Rule> {
         let rules: Vec<_> = match direction {
-            Direction::Egress => policy.spec().egress().iter().map(|rule| (rule.to(), rule.ports())).collect(),
+            Direction::Egress | Direction::ToProxy => {
+                policy.spec().egress().iter().map(|rule| (rule.to(), rule.ports())).collect()
+            }
             Direction::Ingress => policy.spec().ingress().iter().map(|rule| (rule.from(), rule.ports())).collect(),
         };
-        let compile = |(index, (peers, ports))| {
+        let compile = |(index, (peers, ports)): (usize, (List<'_, NetworkPolicyPeer>, _))| {
             let set = Name::hashed(text!("peers-", family), &format!("{} {direction:?} {index}", Key::of(policy)));
             let field = text!(family, direction.fields().1);
-            let peers = self.peers(policy, peers, family, &set).into_iter().map(|set| text!(field, set, " "));
-            let peers = peers.collect();
-            Rule { peers, ..self.ports(policy, ports, direction, family) }
+            let sets = self.peers(policy, peers, family, &set, direction != Direction::ToProxy);
+            let matches = sets.into_iter().map(|set| text!(field, set, " ")).collect();
+            let mut rule = Rule { peers: matches, ..self.ports(policy, ports, direction, family) };
+            if peers.iter().any(|peer| proxy::is_selected(peer, policy.namespace(), &self.caches.namespaces)) {
+                self.allow_proxies(&mut rule, ports, direction, family);
+            }
+            rule
         };
         rules.into_iter().enumerate().map(compile).collect()
+    }
+
+    fn allow_proxies(
+        &mut self,
+        rule: &mut Rule,
+        ports: List<'_, NetworkPolicyPort>,
+        direction: Direction,
+        family: Family,
+    ) {
+        let allowed = self.proxy_ports.into_iter().flat_map(|own| proxy::allowed_ports(own, ports));
+        let allowed = ranges::port_set(allowed.map(|port| (port.into(), port.into())).collect());
+        match (direction, family) {
+            (Direction::ToProxy, _) => {
+                // Only the proxy's packets reach this chain.
+                rule.peers = vec![Text::default()];
+                rule.to_proxies = allowed.map(|ports| text!("tcp sport ", ports, " "));
+            }
+            (Direction::Ingress, Family::V4) => {
+                self.add_nodes();
+                rule.peers.push(proxy::from_another_node());
+            }
+            (Direction::Egress, Family::V4) => {
+                self.add_nodes();
+                rule.to_proxies =
+                    allowed.map(|ports| text!("ip daddr @", proxy::nodes_set(), " tcp dport ", ports, " "));
+            }
+            // IPv6 is not routed between nodes.
+            (_, Family::V6) => {}
+        }
+    }
+
+    fn add_nodes(&mut self) {
+        let set = proxy::nodes_set();
+        if self.named_sets.insert(set.clone()) {
+            self.add(Item::set(&set, text!("type ipv4_addr")));
+            for address in self.caches.nodes.list().iter().flat_map(|node| proxy::addresses(node)) {
+                self.add(Item::element(&set, text!(address)));
+            }
+        }
     }
 
     /// The sets of addresses that a rule allows.
@@ -198,6 +274,7 @@ impl<'a> Compiler<'a> {
         peers: List<'_, NetworkPolicyPeer>,
         family: Family,
         set: &Name,
+        has_pods: bool,
     ) -> Vec<Text> {
         if peers.is_empty() {
             return vec![text!(if family == Family::V4 { "0.0.0.0/0" } else { "::/0" })];
@@ -210,7 +287,8 @@ impl<'a> Compiler<'a> {
             }
         }
         let mut sets = Vec::from_iter(ranges::address_set(family, blocks));
-        let selectors = peers.iter().filter(|peer| peer.pod_selector().or(peer.namespace_selector()).is_some());
+        let selectors =
+            peers.iter().filter(|peer| has_pods && peer.pod_selector().or(peer.namespace_selector()).is_some());
         if selectors.clone().next().is_some() {
             self.add(Item::set(set, text!("type ", family.address_type())));
             sets.push(text!("@", set));
@@ -252,6 +330,7 @@ impl<'a> Compiler<'a> {
                 (Some(protocol), Some(IntOrString::String(name))) if direction == Direction::Ingress => {
                     rule.own_ports.push((protocol, name));
                 }
+                (Some(_), Some(IntOrString::String(_))) if direction == Direction::ToProxy => {}
                 (Some(protocol), Some(IntOrString::String(name))) => {
                     let set = self.named_port_set(family, protocol, &name);
                     rule.ports.push(text!(family, " daddr . ", protocol, " dport @", set, " "));
@@ -266,7 +345,8 @@ impl<'a> Compiler<'a> {
                 }
             }
         }
-        let matches = |(protocol, ranges)| Some(text!(protocol, " dport ", ranges::port_set(ranges)?, " "));
+        let matches =
+            |(protocol, ranges)| Some(text!(protocol, direction.port_field(), ranges::port_set(ranges)?, " "));
         rule.ports.extend(numbers.into_iter().filter_map(matches));
         rule
     }

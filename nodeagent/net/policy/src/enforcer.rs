@@ -11,7 +11,7 @@ use fairlead_client::events::{Recorder, Severity};
 use fairlead_client::typed::{Api, Changes, Delta, Informer};
 use fairlead_nft::Table;
 use fairlead_typed::Kind;
-use fairlead_typed::core_v1::{Namespace, Pod};
+use fairlead_typed::core_v1::{Namespace, Node, Pod};
 use fairlead_typed::networking_v1::NetworkPolicy;
 use futures::FutureExt as _;
 use tokio::sync::watch;
@@ -19,7 +19,7 @@ use tokio::time::{Instant, MissedTickBehavior, sleep};
 
 use crate::compile::{Caches, compile};
 use crate::gate::{Progress, Registry};
-use crate::{Config, Gate, TABLE, pods};
+use crate::{Config, Gate, TABLE, pods, proxy};
 
 /// How often the kernel's table is verified, and a failed sync is repeated.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,6 +49,8 @@ pub struct Enforcer {
     pods: Informer<Pod>,
     namespaces: Informer<Namespace>,
     policies: Informer<NetworkPolicy>,
+    nodes: Informer<Node>,
+    proxy_ports: Option<[u16; 2]>,
     recorder: Recorder,
     registry: watch::Sender<Registry>,
     progress: watch::Sender<Progress>,
@@ -61,7 +63,7 @@ pub struct Enforcer {
 }
 
 impl Enforcer {
-    /// Starts the informers for Namespaces and NetworkPolicies. It must be called in a Tokio runtime.
+    /// Starts the informers for Namespaces, Nodes and NetworkPolicies. It must be called in a Tokio runtime.
     pub fn new(config: Config, context: &Context) -> Enforcer {
         let mut registry = Registry::default();
         config.sandboxes.iter().for_each(|sandbox| registry.insert(sandbox));
@@ -72,6 +74,8 @@ impl Enforcer {
             pods: Informer::new(&Api::new(context.client()), options),
             namespaces: context.informer(),
             policies: context.informer(),
+            nodes: context.informer(),
+            proxy_ports: None,
             recorder: context.recorder("network-policy", context.client()),
             registry: watch::Sender::new(registry),
             progress: watch::Sender::default(),
@@ -83,8 +87,15 @@ impl Enforcer {
         }
     }
 
+    /// Sets the HTTP and the HTTPS port of the nodes' ingress proxies, to which an egress rule that selects them leads.
+    #[must_use]
+    pub fn with_ingress_ports(self, ports: Option<(u16, u16)>) -> Enforcer {
+        Enforcer { proxy_ports: ports.map(Into::into), ..self }
+    }
+
     fn caches(&self) -> Caches {
-        Caches { pods: self.pods.lister(), namespaces: self.namespaces.lister(), policies: self.policies.lister() }
+        let (pods, nodes) = (self.pods.lister(), self.nodes.lister());
+        Caches { pods, nodes, namespaces: self.namespaces.lister(), policies: self.policies.lister() }
     }
 
     /// The gate for new sandboxes. It admits them only while [`Enforcer::run`] runs.
@@ -111,7 +122,8 @@ impl Enforcer {
     }
 
     async fn follow(&mut self) {
-        tokio::join!(self.pods.synced(), self.namespaces.synced(), self.policies.synced());
+        tokio::join!(self.pods.synced(), self.namespaces.synced(), self.policies.synced(), self.nodes.synced());
+        let mut nodes = self.nodes.changes(None);
         let (mut pods, mut namespaces) = (self.pods.changes(None), self.namespaces.changes(None));
         let (mut policies, mut registry) = (self.policies.changes(None), self.registry.subscribe());
         let mut verify = tokio::time::interval(VERIFY_INTERVAL);
@@ -123,6 +135,7 @@ impl Enforcer {
                 discard(&mut pods);
                 discard(&mut namespaces);
                 discard(&mut policies);
+                discard(&mut nodes);
                 // The caches are read after the registry, so they have what the gate saw in them.
                 let (started, current) = (Instant::now(), registry.borrow_and_update().clone());
                 self.compile(&current);
@@ -138,7 +151,8 @@ impl Enforcer {
                     _ = verify.tick() => false,
                     Some(_) = policies.next() => true,
                     Some(_) = namespaces.next() => true,
-                    () = next_relevant(&mut pods) => true,
+                    () = next_relevant(&mut pods, pods::is_equivalent) => true,
+                    () = next_relevant(&mut nodes, |old, new| proxy::addresses(old) == proxy::addresses(new)) => true,
                 }
             };
             is_dirty = tokio::select! {
@@ -155,7 +169,7 @@ impl Enforcer {
     }
 
     fn compile(&mut self, registry: &Registry) {
-        let compiled = compile(&self.config, &registry.leases, &self.caches());
+        let compiled = compile(&self.config, self.proxy_ports, &registry.leases, &self.caches());
         for (key, problem) in compiled.problems.difference(&self.problems) {
             tracing::warn!(policy = %key, "{problem}");
             if let Some(policy) = self.policies.lister().get(key) {
@@ -186,11 +200,11 @@ fn discard<K: Kind>(changes: &mut Changes<K>) {
     while changes.next().now_or_never().flatten().is_some() {}
 }
 
-/// Waits for a change of a pod that can change the rules.
-async fn next_relevant(changes: &mut Changes<Pod>) {
+/// Waits for a change that can change the rules.
+async fn next_relevant<K: Kind>(changes: &mut Changes<K>, is_equivalent: fn(&K, &K) -> bool) {
     loop {
         match changes.next().await {
-            Some(Delta::Updated { old, new }) if pods::is_equivalent(&old, &new) => {}
+            Some(Delta::Updated { old, new }) if is_equivalent(&old, &new) => {}
             Some(_) => return,
             None => std::future::pending().await,
         }

@@ -8,6 +8,7 @@ mod compile;
 mod enforcer;
 mod gate;
 mod pods;
+mod proxy;
 mod ranges;
 
 use std::net::IpAddr;

@@ -238,6 +238,7 @@ async fn invalid_block_allows_nothing_and_leaves_the_rest() {
         fairlead_client::typed::resource::<Pod>(),
         fairlead_client::typed::resource::<NetworkPolicy>(),
         fairlead_client::typed::resource::<fairlead_typed::core_v1::Namespace>(),
+        fairlead_client::typed::resource::<fairlead_typed::core_v1::Node>(),
     ]);
     let pod: Pod = parse("metadata: {namespace: a, name: db}\nspec: {nodeName: here}\nstatus: {podIP: 100.64.0.2}");
     let policy: NetworkPolicy = parse(

@@ -3,6 +3,7 @@
 mod lifecycle;
 mod matrix;
 mod model;
+mod proxy;
 
 use fairlead_client::controller::Context;
 use fairlead_harness::Cluster;
@@ -31,7 +32,7 @@ impl Agent {
             (Builder::new_current_thread().enable_all().build().unwrap(), CancellationToken::new());
         let enforcer = {
             let _entered = runtime.enter();
-            Enforcer::new(config, &Context::new(cluster.client(), shutdown.clone()))
+            Enforcer::new(config, &Context::new(cluster.client(), shutdown.clone())).with_ingress_ports(Some((80, 443)))
         };
         let (gate, summary, handle) = (enforcer.gate(), enforcer.summary(), runtime.handle().clone());
         let thread = node.inside(|| std::thread::spawn(move || runtime.block_on(enforcer.run())));
