@@ -1,7 +1,7 @@
 //! The connection to the Kubernetes API, and the reads that several pages share.
 
-use std::sync::{Mutex, OnceLock};
-use std::time::{Duration, Instant};
+use std::sync::OnceLock;
+use std::time::Duration;
 
 use fairlead_api::object::Object;
 use fairlead_client::rest::{self, Api, Client, Config, List, ListOptions, Options, Resource, Selection};
@@ -16,7 +16,6 @@ use fairlead_typed::meta_v1::LabelSelector;
 
 use crate::contexts::Contexts;
 use crate::event_index::EventIndexes;
-use crate::lock;
 use crate::monitor::Monitors;
 use crate::problem::{Cause, Result, within};
 use crate::sorted::SortedLists;
@@ -26,10 +25,8 @@ use crate::view::REFRESH;
 /// A page is marked as stale after this. Writes get the client's longer limit, because of admission webhooks.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(8);
 pub(crate) const APISERVER: &str = "the apiserver";
-/// A renewed token may be another user's.
-const USER_AGE_MAX: Duration = Duration::from_secs(30);
 
-/// A cluster, as one user sees it.
+/// A cluster, as one user sees it. Credentials that are replaced by another user's are not used.
 pub struct Cluster {
     pub(crate) session: Session,
     pub(crate) config: Config,
@@ -40,8 +37,8 @@ pub struct Cluster {
     pub(crate) terminals: Terminals,
     pub(crate) contexts: Option<Contexts>,
     scope: OnceLock<String>,
-    /// The server's name for the user, and when it was read.
-    user: Mutex<Option<(String, Instant)>>,
+    /// The server's name for the user.
+    user: OnceLock<String>,
 }
 
 fn options() -> Options {
@@ -59,6 +56,7 @@ impl Cluster {
     /// # Errors
     /// If the server's URL cannot be used.
     pub fn new(config: Config, namespace: Option<String>) -> Result<Cluster, rest::Error> {
+        let config = config.with_pinned_user();
         let own = if config.namespace.is_empty() { "default" } else { &config.namespace };
         let session = Session::new(connect(config.clone())?, own);
         Ok(Cluster::of_session(session, config, namespace))
@@ -69,7 +67,9 @@ impl Cluster {
     /// # Errors
     /// If the kubeconfig cannot be used.
     pub fn of_flags(flags: &Flags) -> Result<Cluster, fairlead_inspect::Error> {
-        let (session, config) = flags.session_with(options())?;
+        let (mut session, config) = flags.session_with(options())?;
+        let config = config.with_pinned_user();
+        session.client = connect(config.clone())?;
         let contexts =
             session.context.as_ref().map(|own| Contexts::new(flags.with_context(&own.name), config.server.clone()));
         Ok(Cluster { contexts, ..Cluster::of_session(session, config, flags.namespace.clone()) })
@@ -108,7 +108,7 @@ impl Cluster {
 
     /// The server's name for the user, or else the kubeconfig's.
     pub(crate) fn known_user(&self) -> String {
-        let reviewed = lock(&self.user).clone().map(|(name, _)| name);
+        let reviewed = self.user.get().cloned();
         let configured = self.session.context.as_ref().map(|context| context.user.clone());
         let names = [reviewed, Some(self.config.impersonation.user.clone()), configured];
         names.into_iter().flatten().find(|name| !name.is_empty()).unwrap_or_else(|| "an unknown user".to_owned())
@@ -116,12 +116,11 @@ impl Cluster {
 
     /// Asks the server first, as `kubectl auth whoami` does.
     pub(crate) async fn user(&self) -> String {
-        let is_current = lock(&self.user).as_ref().is_some_and(|(_, read)| read.elapsed() < USER_AGE_MAX);
         let reviews = typed::Api::new(&self.session.client);
-        if !is_current
+        if self.user.get().is_none()
             && let Ok(review) = within(REFRESH, APISERVER, reviews.create(&SelfSubjectReview::default())).await
         {
-            *lock(&self.user) = Some((review.status().user_info().username().to_owned(), Instant::now()));
+            self.user.get_or_init(|| review.status().user_info().username().to_owned());
         }
         self.known_user()
     }
