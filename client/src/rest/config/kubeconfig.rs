@@ -122,7 +122,8 @@ impl Kubeconfig {
         Ok(())
     }
 
-    /// What a context says; the current one when `None`. As in kubectl, an `http://` server gets no login.
+    /// What a context says; the current one when `None`. As in kubectl, an `http://` server gets no login,
+    /// except from a component that reaches it directly at a loopback address.
     ///
     /// # Errors
     /// When the context, or what it names, is not there or cannot be used.
@@ -154,7 +155,7 @@ impl Kubeconfig {
             match part("user", name, &self.users) {
                 Ok(entry) => {
                     user(&entry, &mut config)?;
-                    if config.uses_tls() {
+                    if config.may_get_login(!self.is_interactive && server.text("proxy-url").is_none()) {
                         config.login = self.login(&server, &entry, &config)?;
                     }
                 }
@@ -378,6 +379,16 @@ users:
         assert_eq!((config.impersonation.user.as_str(), config.impersonation.groups.len()), ("jane", 1));
     }
 
+    #[tokio::test]
+    async fn a_loopback_server_without_tls_gets_no_token_from_a_command_or_through_a_proxy() {
+        let local = FILE.replace("a2V5", "a2V5, token: t").replace("https://10.0.0.1", "http://127.0.0.1");
+        let proxied = local.replace("certificate-authority: pki/ca.crt", "proxy-url: 'http://p'");
+        for all in [parsed(&[("a", &local)]).interactive(), parsed(&[("a", &proxied)])] {
+            let credentials = Extras::of(&all.config(None).unwrap().login).credentials;
+            assert_eq!(credentials.authorization().await.unwrap(), None);
+        }
+    }
+
     #[test]
     fn a_server_without_tls_gets_no_login() {
         let file = tempfile::NamedTempFile::new().unwrap();
@@ -385,6 +396,9 @@ users:
             let text = FILE.replace("a2V5", &format!("a2V5, as: jane, {login}"));
             let plain = parsed(&[("a", &text.replace("https://", "http://"))]).config(None).unwrap();
             assert_eq!((plain.login, plain.impersonation.user.as_str()), (Login::None, "jane"), "{login}");
+            let local = text.replace("https://10.0.0.1", "http://127.0.0.1");
+            let has_token = |all: Kubeconfig| all.config(None).unwrap().login != Login::None;
+            assert!(has_token(parsed(&[("a", &local)])), "{login}");
             std::fs::write(&file, text).unwrap();
             let through = |master| Config::of_component(Some(file.path()), Some(master)).unwrap().login;
             assert!(through("http://a") == Login::None && through("https://a") != Login::None, "{login}");

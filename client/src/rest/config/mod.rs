@@ -231,10 +231,13 @@ impl Config {
         if let Some(master) = master {
             master.clone_into(&mut config.server);
         }
-        Ok(if config.uses_tls() { config } else { config.with_login(Login::None) })
+        Ok(if config.may_get_login(config.proxy_url().is_none()) { config } else { config.with_login(Login::None) })
     }
 
-    fn uses_tls(&self) -> bool {
-        self.server.split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("https"))
+    /// Whether the server has TLS, or else has a loopback address and that suffices.
+    fn may_get_login(&self, trusts_loopback: bool) -> bool {
+        let url = self.server.parse::<http::Uri>().unwrap_or_default();
+        let address = super::connect::host_and_port(&url).0.parse::<std::net::IpAddr>();
+        url.scheme_str() == Some("https") || trusts_loopback && address.is_ok_and(|address| address.is_loopback())
     }
 }
