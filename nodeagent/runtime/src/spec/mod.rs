@@ -98,6 +98,8 @@ pub(crate) fn build(input: &Input<'_>) -> Result<Bundle> {
     let groups = user.groups.iter().map(|group| input.pod.on_node(*group)).collect::<Result<Vec<_>>>()?;
     let restricted = |requested: &[String], default: &str| match requested {
         _ if context.privileged => Vec::new(),
+        // That is `procMount: Unmasked`, which Kubernetes allows only with a user namespace.
+        [] if input.pod.users.is_some() => Vec::new(),
         [] => default.split_whitespace().map(str::to_owned).collect(),
         paths => paths.to_vec(),
     };

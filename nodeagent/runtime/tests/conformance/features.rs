@@ -41,6 +41,8 @@ pub(crate) async fn a_user_namespace_maps_the_image_volumes_and_execs(f: Fixture
         ("hostname a && ip link set lo mtu 2000 && mount -t tmpfs t /tmp && echo owned", "owned"),
         ("mknod /null c 1 3 || mount -o remount,bind,rw /data/ro || touch /data/ro/a || echo denied", "denied"),
         ("cat /proc/sys/kernel/shm_rmid_forced /proc/sys/net/ipv4/ping_group_range", "1 0 65535"),
+        // No masked or read-only path was requested, as with `procMount: Unmasked`.
+        ("grep -q ' /proc/' /proc/mounts || echo unmasked", "unmasked"),
     ] {
         assert_eq!(f.exec(&id, script).await, expected, "{script}");
     }
