@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import yaml
 from client import Cluster
+from exceptions import check_exceptions, is_exception
 from namespace import Namespace
 from notation import CASES
 
@@ -49,7 +50,7 @@ def run(cluster, case):
         places = ' '.join(f'{pathlib.Path(frame.filename).name}:{frame.lineno}' for frame in frames)
         result, detail = 'FAILED', f'    {places}: {type(error).__name__}: {str(error):.1000}\n'
     print(f'{result}: {title(case)} ({time.monotonic() - started:.0f} s)\n{detail}', end='', flush=True)
-    return [result] * len(case.entries)
+    return ['exception' if result == 'passed' and is_exception(case.file, entry) else result for entry in case.entries]
 
 
 def main():
@@ -61,6 +62,7 @@ def main():
     options = parser.parse_args()
     for file in sorted(pathlib.Path(__file__).parent.glob('cases/*.py')):
         importlib.import_module(f'cases.{file.stem}')
+    check_exceptions(CASES)
     if options.list:
         return check_list(options.list)
 
@@ -69,8 +71,9 @@ def main():
         futures = [(slow if case.pace == 'slow' else parallel).submit(run, cluster, case) for case in chosen if case.pace != 'serial']
     results = [future.result() for future in futures] + [run(cluster, case) for case in chosen if case.pace == 'serial']
     counts, total = collections.Counter(sum(results, [])), sum(len(case.entries) for case in CASES)
-    print(f"{total} entries: {counts['passed']} passed, {counts['FAILED']} failed, {total - counts['passed'] - counts['FAILED']} not run")
-    return counts['passed'] and not counts['FAILED']
+    passed, excepted, failed = counts['passed'], counts['exception'], counts['FAILED']
+    print(f'{total} entries: {passed} passed, {excepted} exceptions whose weaker cases passed, {failed} failed, {total - passed - excepted - failed} not run')
+    return passed + excepted and not failed
 
 
 if __name__ == '__main__':

@@ -45,7 +45,9 @@ def scarce(t, capacity):
     for value in range(1, 5):
         t.create(f'priorityclasses/{t.ns}-{value}', f'value: {value}')
     for node in NODES:
-        t.patch(f'nodes/{node}/status', {'status': {'capacity': {resource: capacity}, 'allocatable': {resource: capacity}}})
+        t.patch(f'nodes/{node}/status', {'status': {'capacity': {resource: capacity}}})
+    for node in NODES:
+        t.until(f'nodes/{node}', {'status': {'allocatable': {resource: capacity}}})
     return lambda priority, amount, node='n2', more='': y(
         f'{ON}, terminationGracePeriodSeconds: 1, priorityClassName: <name>, main.resources: {{requests: <limits>, limits: <limits>}}, {more}',
         node=node, name=priority if isinstance(priority, str) else f'{t.ns}-{priority}', limits={resource: amount})

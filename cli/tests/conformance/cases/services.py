@@ -43,8 +43,9 @@ def endpoints(t, wanted, service='web'):
 @case('service', 'listing all namespaces')
 def _(t):
     t.get('/api/v1/services', 'items.kubernetes: {metadata: {namespace: default}, spec: {ports: [{name: https, port: 443}]}}')
-    t.get('/api/v1/namespaces/default/endpoints/kubernetes', 'subsets: [{addresses: [{ip: 10.0.0.1}]}]')
-    t.get('/apis/discovery.k8s.io/v1/namespaces/default/' + SLICES.replace('web', 'kubernetes'), 'items: [{endpoints: [{addresses: [10.0.0.1]}]}]')
+    t.get('/api/v1/namespaces/default/endpoints/kubernetes', 'subsets: [{addresses: [{ip: 10.0.0.1}], ports: [{port: 6443}]}]')
+    t.get('/apis/discovery.k8s.io/v1/namespaces/default/' + SLICES.replace('web', 'kubernetes'),
+          'items: [{endpoints: [{addresses: [10.0.0.1]}], ports: [{port: 6443}]}]')
 
 
 @case('endpointslice', 'matches no pods')
