@@ -41,7 +41,7 @@ scripts/configure-cargo.sh "$(CARGO_TARGET_DIR)"
 . scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
 endef
 
-.PHONY: help setup demo test store-demo store-test test-all conformance machines vm network ingress opensearch s3 trial patroni move back compose helm kubeadm kube-storage lint compat store build pgo dist distcheck verify fix proof fuzz
+.PHONY: help setup demo test store-demo store-test test-all conformance machines vm network ingress opensearch s3 trial patroni move back compose helm kubeadm kube-storage lint compat store bench-store large build pgo dist distcheck verify fix proof fuzz
 
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
@@ -181,6 +181,16 @@ store: ## bin/etcd: the store and its commands, without Kubernetes (release prof
 	# `make build` leaves a link to bin/fairlead here.
 	rm -f bin/etcd
 	install -m 755 "$(CARGO_TARGET_DIR)/release/etcd" bin/etcd
+
+bench-store: ## the store's benchmark beside the etcd on PATH; builds no Kubernetes. ARGS="--only upkeep --scale 0.25"
+	@$(MAKE) --no-print-directory store
+	$(call prepare,store,release)
+	$(call release,--config profile.release.lto=false --locked --package fairlead-bench --no-default-features --bin store-bench)
+	FAIRLEAD_BIN="$(CURDIR)/bin/etcd" exec "$(CARGO_TARGET_DIR)/release/store-bench" $(ARGS)
+
+large: ## three members with 9 GB each under faults, and one with 24 GB in 2 GiB of memory, as root; ARGS="--only one --size 5", FAIRLEAD_BIN=FILE skips the build
+	@[ -n "$${FAIRLEAD_BIN:-}" ] || $(MAKE) --no-print-directory store
+	scripts/large.py --binary "$${FAIRLEAD_BIN:-bin/etcd}" $(ARGS)
 
 build: ## bin/fairlead, and bin/etcd, a link to it (release profile); PORTABLE=yes links it for glibc 2.34
 	@$(call prepare,build,release,80)

@@ -11,6 +11,8 @@ use crate::Error;
 pub(crate) const CONNECTIONS_MAX: usize = 16;
 /// No answer within this is an error.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+/// The same limit for a request that reads or rewrites a whole store.
+const LONG_ANSWER_WITHIN: Duration = Duration::from_secs(900);
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 /// A reply of 10,000 keys of 1 KiB has 11 MB.
 const REPLY_BYTES_MAX: usize = 64 << 20;
@@ -26,11 +28,20 @@ pub(crate) async fn channels(endpoints: &[String], clients: usize) -> Result<Vec
 
 /// One channel.
 pub(crate) async fn channel(url: &str) -> Result<Channel, Error> {
+    connect(url, ANSWER_WITHIN).await
+}
+
+/// One channel for requests that can take minutes.
+pub(crate) async fn patient_channel(url: &str) -> Result<Channel, Error> {
+    connect(url, LONG_ANSWER_WITHIN).await
+}
+
+async fn connect(url: &str, answer_within: Duration) -> Result<Channel, Error> {
     let failed = |source| Error::Connect { url: url.to_owned(), source };
     let endpoint = Endpoint::from_shared(url.to_owned()).map_err(failed)?;
     // As Go's client does, which has no fixed windows either.
     let endpoint = endpoint.tcp_nodelay(true).http2_adaptive_window(true);
-    fairlead_http::grpc::connect(&endpoint.connect_timeout(CONNECT_WITHIN).timeout(ANSWER_WITHIN)).await.map_err(failed)
+    fairlead_http::grpc::connect(&endpoint.connect_timeout(CONNECT_WITHIN).timeout(answer_within)).await.map_err(failed)
 }
 
 /// A client for keys.

@@ -3,8 +3,9 @@
 use std::io;
 
 use fairlead_chaos_tests::{cluster, run};
-use fairlead_client::rest::BoxError;
 use tonic::Status;
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A workload that could not be measured, or a run that could not be begun.
 #[derive(Debug, thiserror::Error)]
@@ -86,4 +87,10 @@ impl Error {
     pub(crate) fn files(what: &str) -> impl FnOnce(io::Error) -> Error {
         move |source| Error::Files { what: what.to_owned(), source }
     }
+}
+
+/// An error and its causes in one line.
+pub(crate) fn chain(error: &dyn std::error::Error) -> String {
+    let causes = std::iter::successors(error.source(), |cause| cause.source());
+    causes.fold(error.to_string(), |line, cause| format!("{line}: {cause}"))
 }

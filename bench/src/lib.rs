@@ -15,6 +15,8 @@
 
 pub mod aim;
 mod closed_loop;
+#[doc(hidden)]
+pub mod command;
 mod connect;
 mod error;
 pub mod kube;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use crate::Error;
+use crate::error::chain;
 use crate::report::{Machine, Measured, Outcome, Report, TargetNamed};
 use crate::sample::Sample;
 use crate::target::{Running, Target};
@@ -112,14 +113,8 @@ async fn of_scenario(rows: &[&Workload], options: &Options) -> Vec<Measured> {
 
 /// An error with its causes.
 pub(crate) fn explain(error: &Error) -> String {
-    let mut said = error.to_string();
     // A failed request's message has its status already.
-    let mut cause = std::error::Error::source(error).filter(|_| !matches!(error, Error::Request { .. }));
-    while let Some(next) = cause {
-        said = format!("{said}: {next}");
-        cause = next.source();
-    }
-    said
+    if matches!(error, Error::Request { .. }) { error.to_string() } else { chain(error) }
 }
 
 async fn outcome(work: impl Future<Output = Result<Sample, Error>>) -> Outcome {

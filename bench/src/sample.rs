@@ -15,9 +15,10 @@ pub enum Figure {
     Rate,
     /// Half took no longer, milliseconds. In a workload that counts nothing: the one time that it measures.
     P50,
-    /// 99 of 100 took no longer, milliseconds.
+    /// 99 of 100 took no longer, milliseconds. In a workload that counts nothing: the longest put of another client.
     P99,
-    /// CPU of all members, or of the apiserver alone, for one of what [`Rate`](Figure::Rate) counts, microseconds.
+    /// CPU of all members, or of the apiserver alone, for one of what [`Rate`](Figure::Rate) counts, microseconds. In a workload that
+    /// counts nothing: for the whole step, milliseconds.
     Cpu,
     /// Puts a second beside what is measured.
     PutRate,
@@ -27,9 +28,9 @@ pub enum Figure {
     PutP99,
     /// fdatasync calls of all members for an operation, by their own metrics.
     Syncs,
-    /// Growth of resident memory of all members, bytes a key.
+    /// Growth of resident memory of all members, bytes a key. In a workload that counts nothing: the peak growth of one member's heap.
     Memory,
-    /// Bytes that all members have written to disk, a put.
+    /// Bytes that all members have written to disk, a put. In a workload that counts nothing: for the whole step, in MB.
     Written,
     /// What one member's files take after compaction, in payloads.
     Disk,
@@ -51,13 +52,16 @@ impl Figure {
             Figure::Rate => format!("{counted}s/s"),
             Figure::P50 if counted.is_empty() => "ms".to_owned(),
             Figure::P50 => "p50 ms".to_owned(),
+            Figure::P99 if counted.is_empty() => "longest put ms".to_owned(),
             Figure::P99 => "p99 ms".to_owned(),
+            Figure::Cpu if counted.is_empty() => "CPU ms".to_owned(),
             Figure::Cpu => format!("CPU us/{counted}"),
             Figure::PutRate => "puts/s meanwhile".to_owned(),
             Figure::PutP50 => "put p50 ms".to_owned(),
             Figure::PutP99 => "put p99 ms".to_owned(),
             Figure::Syncs => format!("syncs/{counted}"),
             Figure::Memory => "memory B/key".to_owned(),
+            Figure::Written if counted.is_empty() => "written MB".to_owned(),
             Figure::Written => "written B/put".to_owned(),
             Figure::Disk => "disk x payload".to_owned(),
             Figure::Restart => "kill -9 to serving ms".to_owned(),

@@ -6,7 +6,7 @@
 use std::ffi::OsString;
 use std::path::Path;
 
-use fairlead_chaos_tests::cluster::process::{Cluster, Config};
+use fairlead_chaos_tests::cluster::process::{Cluster, Config, Member};
 use fairlead_chaos_tests::page::Page;
 use fairlead_chaos_tests::run::target::Candidate;
 use fairlead_chaos_tests::traffic::cpu;
@@ -156,6 +156,13 @@ impl Running {
     pub(crate) fn follower(&self) -> Result<&String, Error> {
         let follower = self.endpoints.last().filter(|_| self.endpoints.len() > 1);
         follower.ok_or_else(|| Error::Unable("a single member has no follower".to_owned()))
+    }
+
+    /// The other members, for measuring them while `member` is stopped.
+    pub(crate) fn without(&self, member: &Member) -> Running {
+        let endpoints = self.endpoints.iter().filter(|url| **url != member.client_url()).cloned().collect();
+        let pids = self.pids().into_iter().filter(|pid| Some(*pid) != member.pid()).collect();
+        Running { endpoints, members: Members::Theirs(pids) }
     }
 
     /// Their processes now.

@@ -1,6 +1,6 @@
 //! Values that do not compress, so that a server which compresses its disk gains nothing here.
 //!
-//! All are slices of one pool of pseudo-random bytes: handing one out copies nothing.
+//! Most are slices of one pool of pseudo-random bytes: handing one out copies nothing.
 
 use std::sync::LazyLock;
 
@@ -17,6 +17,15 @@ static POOL: LazyLock<Bytes> = LazyLock::new(|| {
 pub(crate) fn value(random: &mut Random, bytes: usize) -> Bytes {
     let from = random.below((POOL_BYTES - (1 << 16)) as u64) as usize;
     POOL.slice(from..from + bytes.min(1 << 16))
+}
+
+/// A value that shares no bytes with any other, so that not even a compressor with a large window gains from it.
+pub(crate) fn fresh_value(random: &mut Random, bytes: usize) -> Bytes {
+    let mut value = vec![0; bytes];
+    for chunk in value.chunks_mut(8) {
+        chunk.copy_from_slice(&random.next().to_le_bytes()[..chunk.len()]);
+    }
+    value.into()
 }
 
 /// A small generator (splitmix64): what it costs must not show in a client's time.

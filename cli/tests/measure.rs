@@ -69,9 +69,16 @@ async fn a_short_run_has_sane_figures_of_an_apiserver_and_leaves_none_behind() -
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_step_of_every_scenario_has_figures_at_a_tiny_scale() -> anyhow::Result<()> {
+    assert_figures(&["aged", "delay", "queue", "expiry", "cold", "pods-mix", "archive-put", "archive-restore"]).await?;
+    // Apart from those, since an election makes a sample of `mass` invalid.
+    assert_figures(&["upkeep", "updated", "big", "cost", "mass"]).await
+}
+
+/// Runs the scenarios at the same time.
+async fn assert_figures(scenarios: &[&str]) -> anyhow::Result<()> {
     let targets = vec![Target::find("fairlead", Path::new("no cache is needed"))?];
     let mut runs = tokio::task::JoinSet::new();
-    for scenario in ["aged", "delay", "queue", "expiry", "cold", "pods-mix", "archive-put", "archive-restore"] {
+    for &scenario in scenarios {
         let options = Options {
             workloads: workload::chosen(&[scenario.to_owned()], &targets)?,
             repetitions: 1,

@@ -176,7 +176,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("plane-proxy", &["api", "typed", "tls", "client", "plane-history"]),
     ("plane-workload", &["api", "typed", "client", "plane-history", "plane-proxy", "harness"]),
     // Of the apiserver only the maker of certificates.
-    ("bench", &["proto", "client", "apiserver", "chaos-tests"]),
+    ("bench", &["proto", "client", "apiserver", "chaos-tests", "store-cli"]),
     (
         "plane-run",
         &[

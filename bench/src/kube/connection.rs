@@ -11,8 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fairlead_client::rest::{Config, Source, chain};
-use fairlead_client::tls::{Identity, Trust, client_config};
 use fairlead_http::{Body, Stream, client, tls};
 use http::header::{ACCEPT, CONTENT_TYPE, USER_AGENT};
 use http::{Method, Request, StatusCode};
@@ -27,6 +25,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status};
 
 use crate::Error;
+use crate::error::chain;
 
 /// The form that clients ask for unless they are told another one.
 pub(super) const JSON: &str = "application/json";
@@ -50,18 +49,8 @@ pub(super) struct Door {
 }
 
 impl Door {
-    pub(super) async fn new(address: SocketAddrV4, credentials: &Config) -> Result<Door, Error> {
-        const WHAT: &str = "read the administrator's certificate";
-        let (certificate, key) = credentials.identity.as_ref().map(|(one, two)| (one, two)).unzip();
-        let read = async |source: Option<&Source>| match source {
-            Some(source) => source.read().await.map_err(Error::apiserver(WHAT)),
-            None => Err(Error::Unable("the administrator's credentials have no certificate".to_owned())),
-        };
-        let ca = read(credentials.ca.as_ref()).await?;
-        let identity = Identity { certificate: read(certificate).await?, key: read(key).await? };
-        let config = client_config(Trust::Authorities(&ca), Some(&identity), &[b"h2"]);
-        let config = config.map_err(Error::apiserver(WHAT))?;
-        Ok(Door { address, tls: Arc::new(config) })
+    pub(super) fn new(address: SocketAddrV4, tls: ClientConfig) -> Door {
+        Door { address, tls: Arc::new(tls) }
     }
 
     pub(super) fn url(&self) -> String {

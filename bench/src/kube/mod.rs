@@ -6,6 +6,8 @@
 //! apiserver alone. Does not: measure who may do what, or fairness between users, for the client is an administrator.
 
 mod connection;
+#[cfg(feature = "apiserver")]
+mod credentials;
 mod footprint;
 mod lease;
 mod list;

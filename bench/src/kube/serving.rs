@@ -4,13 +4,13 @@
 
 use std::time::Duration;
 
-use fairlead_apiserver::certificates::Folder;
 use fairlead_chaos_tests::cluster::process::{self, Cluster, Config, Port, Supervised};
-use fairlead_client::rest;
 use http::Method;
 use tokio::time::{Instant, sleep};
 
 use super::connection::{Connection, Door};
+#[cfg(feature = "apiserver")]
+use super::credentials::arrange;
 use super::program::Program;
 use crate::Error;
 use crate::connect::CONNECTIONS_MAX;
@@ -43,8 +43,8 @@ impl Serving {
         let store = Cluster::start(Config { members, direct_peers: true, ..config }).await?;
         store.wait_leader(LEADER_WITHIN).await?;
         let port = Port::reserve()?;
-        let (flags, credentials) = arrange(&store, &port)?;
-        let door = Door::new(port.address(), &credentials).await?;
+        let (flags, tls) = arrange(&store, &port).await?;
+        let door = Door::new(port.address(), tls);
 
         let process = store.beside("apiserver", READY_LINE, READY_WITHIN);
         let mut command = program.command();
@@ -100,35 +100,7 @@ impl Serving {
     }
 }
 
-/// Makes certificates and keys. The flags that name them and everything else that either apiserver must be told, and who may do
-/// everything.
-fn arrange(store: &Cluster, port: &Port) -> Result<(Vec<String>, rest::Config), Error> {
-    let path = store.dir().join("kubernetes");
-    let failed = |error| Error::apiserver("generate the apiserver's certificates")(error);
-    let folder = Folder::open(&path).map_err(failed)?;
-    let (host, port) = (*port.address().ip(), port.address().port());
-    let names = ["localhost".to_owned(), host.to_string()];
-    let (certificate, key) = folder.serving(&names).map_err(failed)?;
-    let (private, public) = folder.service_accounts().map_err(failed)?;
-    let admin = folder.admin(host.into(), port).map_err(failed)?;
-    let credentials = rest::Config::of_component(Some(&admin), None);
-    let flags = vec![
-        format!("--etcd-servers={}", store.client_urls().join(",")),
-        format!("--bind-address={host}"),
-        format!("--secure-port={port}"),
-        // Else the real one looks for a default route.
-        format!("--advertise-address={host}"),
-        format!("--cert-dir={}", path.display()),
-        format!("--client-ca-file={}", folder.client_ca().map_err(failed)?.display()),
-        format!("--tls-cert-file={}", certificate.display()),
-        format!("--tls-private-key-file={}", key.display()),
-        format!("--service-account-key-file={}", public.display()),
-        format!("--service-account-signing-key-file={}", private.display()),
-        "--service-account-issuer=https://kubernetes.default.svc".to_owned(),
-        "--service-cluster-ip-range=10.96.0.0/16".to_owned(),
-        "--authorization-mode=Node,RBAC".to_owned(),
-        // No endpoint may be on loopback: the real one would complain again and again.
-        "--endpoint-reconciler-type=none".to_owned(),
-    ];
-    Ok((flags, credentials.map_err(Error::apiserver("read the administrator's credentials"))?))
+#[cfg(not(feature = "apiserver"))]
+async fn arrange(_: &Cluster, _: &Port) -> Result<(Vec<String>, rustls::ClientConfig), Error> {
+    Err(Error::Unable("this build measures only stores; use `fairlead bench` for an apiserver".to_owned()))
 }

@@ -28,7 +28,7 @@ use crate::kube::{self, Ask};
 use crate::sample::Sample;
 use crate::target::{Running, Target};
 use range::Way;
-use scenario::Scenario;
+use scenario::{Removal, Scenario};
 use watch::{FanOut, Pace};
 use written::Puts;
 
@@ -144,6 +144,7 @@ pub const ALL: &[Workload] = &[
     workload("restart-one", "put", How::RestartOne, "kill -9 to serving of a cluster of one member"),
     step("aged-lock", "request", Scenario::Aged, "the oldest key of a prefix with 100,000 deleted keys"),
     step("aged-lock-compacted", "request", Scenario::Aged, "the same, 5 s after a physical compaction"),
+    step("aged-list-first", "", Scenario::Aged, "the median of the first nine lists of the keys of aged-list"),
     step("aged-list", "list", Scenario::Aged, "1,000 keys of 300 B, each written 300 times"),
     step("aged-list-old", "list", Scenario::Aged, "the same, 150 versions back"),
     step("aged-create", "", Scenario::Aged, "creating 150,000 keys of 4 KiB in random order"),
@@ -180,6 +181,35 @@ pub const ALL: &[Workload] = &[
     step("archive-restore-small", "", Scenario::ArchiveRestore, "a restore from an archive of 40,000 puts of 4 KiB"),
     step("archive-restore-large", "", Scenario::ArchiveRestore, "the same with ten times the puts"),
     step("archive-restore-ratio", "", Scenario::ArchiveRestore, "its peak memory, divided by that of the small one"),
+    step("upkeep-idle", "", Scenario::Upkeep, "three empty members for 4 times --seconds"),
+    step(
+        "upkeep-catch-up",
+        "",
+        Scenario::Upkeep,
+        "a member that missed 100,000 puts of 3 kB, until it serves the last",
+    ),
+    step("upkeep-list", "", Scenario::Upkeep, "those 100,000 keys in pages of 10,000"),
+    step("upkeep-snapshot", "", Scenario::Upkeep, "a snapshot of 500 MB streamed to a client"),
+    step("upkeep-status", "", Scenario::Upkeep, "Status, repeated"),
+    step("upkeep-alarm", "", Scenario::Upkeep, "the list of alarms, repeated"),
+    step("upkeep-downgrade", "", Scenario::Upkeep, "the validation of a downgrade, repeated"),
+    step("upkeep-hash", "", Scenario::Upkeep, "Hash of 500 MB"),
+    step("upkeep-hash-kv", "", Scenario::Upkeep, "HashKV of 500 MB"),
+    step("upkeep-compact", "", Scenario::Upkeep, "a physical compaction while the 100,000 values are live"),
+    step("upkeep-defragment", "", Scenario::Upkeep, "Defragment of the leader"),
+    step("upkeep-move-leader", "", Scenario::Upkeep, "MoveLeader"),
+    step("updated-watch", "", Scenario::Updated, "a watch of a quiet prefix resumes over 350,000 writes of 4 KiB"),
+    step("updated-compact", "", Scenario::Updated, "a physical compaction of 200,000 updates of 150,000 keys"),
+    step("big-compact", "", Scenario::Big, "the first physical compaction of 500,000 live keys of 4 kB"),
+    step("big-delete-half", "", Scenario::Big, "one request deletes half of those keys"),
+    step("cost-count-restart", "", Scenario::Cost, "the first count of 80,000 keys after a restart"),
+    step("cost-revoke-restart", "", Scenario::Cost, "revoking a lease of 80,000 keys of 800 B after a restart"),
+    step("cost-count-old", "", Scenario::Cost, "a count at the revision before a tenth of the keys was replaced"),
+    step("cost-hash-kv", "", Scenario::Cost, "HashKV of 80,000 keys of 800 B and as many of 3 kB"),
+    step("cost-compact-live", "", Scenario::Cost, "a physical compaction of 80,000 live values of 3 kB"),
+    step("cost-delete-compacted", "", Scenario::Cost, "deleting 80,000 compacted values of 800 B"),
+    step("mass-delete", "", Scenario::Mass(Removal::Delete), "one request deletes 1,000,000 watched keys"),
+    step("mass-revoke", "", Scenario::Mass(Removal::Revoke), "revoking the lease of 1,000,000 watched keys"),
     api("api-lease-64", "renewal", Ask::RenewLease { clients: 64 }, "64 clients that renew a Lease each"),
     api("api-get-pod", "get", Ask::GetPod { clients: 16 }, "gets of a pod, 16 clients"),
     api("api-list-json", "list", Ask::List(kube::Way::Json), "all pods in one response, JSON, 1 client"),

@@ -31,6 +31,9 @@ use crate::sample::{Figure, Sample};
 use crate::target::Running;
 use crate::values::{Random, value};
 
+/// The events of one revision come in one response, and `mass-delete` has up to ten million.
+const RESPONSE_BYTES_MAX: usize = 1 << 30;
+
 const WRITERS: u64 = 16;
 /// Events a second of the length that is asked for, when the puts are not paced: what etcd delivers on a machine of two cores.
 /// More length is more puts.
@@ -83,7 +86,8 @@ pub(super) async fn open_with(channel: Channel, create: pb::WatchCreateRequest) 
     let (requests, stream) = mpsc::channel(1);
     let create = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     requests.send(create).await.map_err(|_| Status::unavailable("the watch stream was closed"))?;
-    let mut events = WatchClient::new(channel).watch(ReceiverStream::new(stream)).await?.into_inner();
+    let mut client = WatchClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+    let mut events = client.watch(ReceiverStream::new(stream)).await?.into_inner();
     match events.message().await? {
         Some(answer) if answer.created && !answer.canceled => Ok(Watching { events, _requests: requests }),
         _ => Err(Status::aborted("the watch was not created")),

@@ -7,14 +7,17 @@ use pb::range_request::{SortOrder, SortTarget};
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
-use super::{Kv, Steps, bulk, client, delete, expect_keys, p999, put, time, whole, with_bystander};
+use super::calls::{delete_range, once};
+use super::{
+    Kv, Steps, bulk, client, delete, expect_keys, median_time, p999, put, scattered_key, time, whole, with_bystander,
+};
 use crate::Error;
-use crate::closed_loop::{Client, Done, ONE, drive_all};
+use crate::closed_loop::{Client, Done, ONE, Seen, drive_all};
 use crate::connect::kvs;
 use crate::sample::Sample;
 use crate::target::Running;
 use crate::values::{Random, value};
-use crate::workload::fill::{bounds, key};
+use crate::workload::fill::key;
 use crate::workload::txn::{Owned, update};
 
 const LOCKS: u64 = 100_000;
@@ -22,6 +25,7 @@ const AFTER_COMPACTION: Duration = Duration::from_secs(5);
 const OVERWRITTEN_KEYS: u64 = 1_000;
 const OVERWRITTEN_BYTES: usize = 300;
 const VERSIONS: u64 = 300;
+const FIRST_LISTS: usize = 9;
 pub(super) const LARGE: &str = "large";
 pub(super) const LARGE_KEYS: u64 = 150_000;
 const LARGE_BYTES: usize = 4_096;
@@ -58,6 +62,7 @@ async fn overwritten(running: &Running, kv: &mut Kv, steps: &mut Steps) -> Resul
     let (versions, mut random) = (steps.scaled(VERSIONS), Random::new(2));
     let mut write = |at| put(key("overwritten", at % OVERWRITTEN_KEYS), value(&mut random, OVERWRITTEN_BYTES));
     let revisions = bulk(kv, versions * OVERWRITTEN_KEYS, &mut write).await?;
+    steps.optional("aged-list-first", Box::pin(first_lists(kv))).await;
     steps.repeat("aged-list", running, whole("overwritten"), OVERWRITTEN_KEYS).await;
     let revision = revisions[(versions / 2 * OVERWRITTEN_KEYS) as usize - 1];
     let old = pb::RangeRequest { revision, ..whole("overwritten") };
@@ -65,9 +70,20 @@ async fn overwritten(running: &Running, kv: &mut Kv, steps: &mut Steps) -> Resul
     Ok(())
 }
 
-/// The key that is created as number `at`. The order is random, and no two numbers have the same key.
+/// The median of the first lists, which come before a store has reacted to the garbage that they meet.
+async fn first_lists(kv: &mut Kv) -> Result<Sample, Error> {
+    let mut times = Vec::new();
+    for _ in 0..FIRST_LISTS {
+        let begun = Instant::now();
+        let response = kv.range(whole("overwritten")).await.map_err(Error::request("list"))?.into_inner();
+        times.push(begun.elapsed());
+        expect_keys(response.kvs.len() as i64, OVERWRITTEN_KEYS).map_err(Error::request("list"))?;
+    }
+    Ok(median_time(times))
+}
+
 pub(super) fn large_key(at: u64) -> String {
-    format!("bench/{LARGE}/{:016x}", Random::new(at).next())
+    scattered_key(LARGE, at)
 }
 
 /// Returns the revision of each key.
@@ -83,7 +99,9 @@ async fn large(running: &Running, kv: &mut Kv, steps: &mut Steps) -> Result<(), 
     if steps.is_done() {
         return Ok(());
     }
-    updates(running, &revisions, steps).await?;
+    let seen = updates(running, &revisions, steps).await?;
+    steps.record("aged-update", Ok(seen.sample()));
+    steps.record("aged-update-p999", p999(&seen));
     let count = pb::RangeRequest { count_only: true, ..whole(LARGE) };
     steps.record("aged-count", once(kv, count, keys).await);
     let page = pb::RangeRequest { limit: PAGE as i64, revision: revisions[keys as usize - 1], ..whole(LARGE) };
@@ -92,29 +110,14 @@ async fn large(running: &Running, kv: &mut Kv, steps: &mut Steps) -> Result<(), 
         return Ok(());
     }
     let after = steps.settings.length;
-    let [took, wait] = with_bystander(client(running).await?, after, Box::pin(delete_all(kv, keys))).await;
+    let delete = Box::pin(delete_range(kv, whole(LARGE), keys));
+    let [took, wait] = with_bystander(client(running).await?, after, delete).await;
     steps.record("aged-delete", took);
     steps.record("aged-delete-wait", wait);
     Ok(())
 }
 
-/// Times one range over `keys` keys.
-async fn once(kv: &mut Kv, request: pb::RangeRequest, keys: u64) -> Result<Sample, Error> {
-    let (returned, begun) = (keys.min(request.limit as u64), Instant::now());
-    let response = kv.range(request).await.map_err(Error::request("range"))?.into_inner();
-    let took = begun.elapsed();
-    let checked = expect_keys(response.count, keys).and(expect_keys(response.kvs.len() as i64, returned));
-    checked.map(|()| time(took)).map_err(Error::request("range"))
-}
-
-async fn delete_all(kv: &mut Kv, keys: u64) -> Result<Sample, Error> {
-    let ((key, range_end), begun) = (bounds(LARGE), Instant::now());
-    let response = kv.delete_range(pb::DeleteRangeRequest { key, range_end, ..Default::default() }).await;
-    let checked = response.and_then(|response| expect_keys(response.into_inner().deleted, keys));
-    checked.map(|()| time(begun.elapsed())).map_err(Error::request("delete the prefix"))
-}
-
-async fn updates(running: &Running, revisions: &[i64], steps: &mut Steps) -> Result<(), Error> {
+pub(super) async fn updates(running: &Running, revisions: &[i64], steps: &Steps) -> Result<Seen, Error> {
     let clients = UPDATERS.min(revisions.len());
     let left = steps.scaled(UPDATES).div_ceil(clients as u64);
     let updater = |(client, kv): (usize, Kv)| {
@@ -123,10 +126,7 @@ async fn updates(running: &Running, revisions: &[i64], steps: &mut Steps) -> Res
         Updater { kv, random: Random::new(100 + client as u64), keys, left }
     };
     let updaters = kvs(&running.endpoints, clients).await?.into_iter().enumerate().map(updater).collect();
-    let seen = drive_all(running, updaters).await?;
-    steps.record("aged-update", Ok(seen.sample()));
-    steps.record("aged-update-p999", p999(&seen));
-    Ok(())
+    drive_all(running, updaters).await
 }
 
 /// Updates random keys that no other client writes.

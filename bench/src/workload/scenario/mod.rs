@@ -5,13 +5,21 @@
 
 mod aged;
 mod archive;
+mod big;
+mod bystander;
+mod calls;
 mod cold;
+mod cost;
 mod delayed;
 mod expiry;
+mod mass;
 mod pods;
 mod queue;
 mod relay;
 mod stored;
+mod updated;
+mod upkeep;
+mod usage;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,13 +29,12 @@ use fairlead_chaos_tests::cluster::process::{Cluster, Config};
 use fairlead_proto::etcd::etcdserverpb as pb;
 use fairlead_proto::etcd::etcdserverpb::kv_client::KvClient;
 use pb::request_op::Request;
-use tokio::time::{Instant, sleep, timeout};
-use tokio_util::sync::CancellationToken;
+use tokio::time::timeout;
 use tonic::Status;
 use tonic::transport::Channel;
 
 use super::Settings;
-use super::fill::{TXN_PUTS, VALUE_BYTES};
+use super::fill::TXN_PUTS;
 use crate::Error;
 use crate::closed_loop::{Client, Done, ONE, Seen, drive, millis};
 use crate::connect::{channel, kv};
@@ -35,14 +42,14 @@ use crate::report::Outcome;
 use crate::run::explain;
 use crate::sample::{Figure, Sample};
 use crate::target::{Running, Target};
-use crate::values::{Random, value};
+use crate::values::Random;
+use bystander::with_bystander;
+pub(super) use mass::Removal;
 
 /// The value of [`Settings::keys`] at which a scenario has its full size.
 const FULL_KEYS: u64 = 100_000;
 /// The limit for a run, apart from its timed steps.
 const RUN_WITHIN: Duration = Duration::from_secs(1_800);
-/// The pause between the puts of the client whose longest wait is measured.
-const BYSTANDER_PAUSE: Duration = Duration::from_millis(2);
 
 type Kv = KvClient<Channel>;
 type Step<'a> = std::pin::Pin<Box<dyn Future<Output = Result<Sample, Error>> + Send + 'a>>;
@@ -58,6 +65,11 @@ pub(crate) enum Scenario {
     Pods,
     ArchivePuts,
     ArchiveRestore,
+    Upkeep,
+    Updated,
+    Big,
+    Cost,
+    Mass(Removal),
 }
 
 impl Scenario {
@@ -78,13 +90,18 @@ impl Scenario {
         let Target::Program(candidate) = target else {
             return Err(Error::Unable("the workload starts its own members, so it needs a program".to_owned()));
         };
-        let config = Config {
+        let mut config = Config {
             members: 1,
             direct_peers: true,
             args: vec![format!("--quota-backend-bytes={}", 8_u64 << 30)],
             ready_within: Duration::from_secs(120),
             ..Config::new(candidate.program.clone())
         };
+        match self {
+            Scenario::Upkeep => config.args.push(upkeep::SNAPSHOT_COUNT.to_owned()),
+            Scenario::Big => config.args = vec![big::QUOTA.to_owned()],
+            _ => {}
+        }
         let (cluster, relays) = match self {
             Scenario::ArchivePuts | Scenario::ArchiveRestore if !candidate.can_archive() => {
                 return Err(Error::Unable("the target has no --archive-to".to_owned()));
@@ -93,6 +110,9 @@ impl Scenario {
             Scenario::ArchiveRestore => return archive::restore::run(config, steps).await,
             Scenario::Delayed => delayed::start(config).await?,
             Scenario::Pods => (Cluster::start(Config { members: steps.settings.members, ..config }).await?, Vec::new()),
+            Scenario::Upkeep | Scenario::Mass(_) => {
+                (Cluster::start(Config { members: 3, ..config }).await?, Vec::new())
+            }
             _ => (Cluster::start(config).await?, Vec::new()),
         };
         let mut running = Running::of(cluster);
@@ -104,6 +124,11 @@ impl Scenario {
             Scenario::Expiry => expiry::run(&running, steps).await,
             Scenario::Pods => pods::run(&running, steps).await,
             Scenario::Cold => cold::run(&running, steps).await,
+            Scenario::Upkeep => upkeep::run(&mut running, steps).await,
+            Scenario::Updated => updated::run(&running, steps).await,
+            Scenario::Big => big::run(&running, steps).await,
+            Scenario::Cost => cost::run(&running, steps).await,
+            Scenario::Mass(removal) => mass::run(&mut running, steps, removal, candidate.is_ours()).await,
             Scenario::ArchivePuts | Scenario::ArchiveRestore => unreachable!("they start their own members"),
         };
         running.end().await?;
@@ -192,6 +217,12 @@ fn time(took: Duration) -> Sample {
     Sample { operations: 1, ..Sample::default() }.with(Figure::P50, took.as_secs_f64() * 1e3)
 }
 
+/// The sample of a row that is the median of `times`, which is not empty.
+fn median_time(mut times: Vec<Duration>) -> Sample {
+    times.sort();
+    Sample { operations: times.len() as u64, ..time(times[times.len() / 2]) }
+}
+
 /// The p99.9 of a closed loop. A failed request has no latency, so there is none after any error.
 fn p999(seen: &Seen) -> Result<Sample, Error> {
     let Sample { operations, errors, first_error, .. } = seen.sample();
@@ -202,7 +233,16 @@ fn p999(seen: &Seen) -> Result<Sample, Error> {
 }
 
 fn put(key: impl Into<Bytes>, value: Bytes) -> Request {
-    Request::RequestPut(pb::PutRequest { key: key.into(), value, ..Default::default() })
+    leased_put(key, value, 0)
+}
+
+fn leased_put(key: impl Into<Bytes>, value: Bytes, lease: i64) -> Request {
+    Request::RequestPut(pb::PutRequest { key: key.into(), value, lease, ..Default::default() })
+}
+
+/// The key of a set that is created as number `at`. The order is random, and no two numbers have the same key.
+fn scattered_key(set: &str, at: u64) -> String {
+    format!("bench/{set}/{:016x}", Random::new(at).next())
 }
 
 fn delete(key: impl Into<Bytes>) -> Request {
@@ -226,33 +266,6 @@ async fn bulk(kv: &mut Kv, count: u64, operation: &mut (dyn FnMut(u64) -> Reques
         revisions.resize(end as usize, header.map_or(0, |header| header.revision));
     }
     Ok(revisions)
-}
-
-/// Runs `step` while another client puts, and for `after` longer, since a store may defer work. Returns the step's sample and that
-/// client's longest wait.
-async fn with_bystander(mut kv: Kv, after: Duration, step: Step<'_>) -> [Result<Sample, Error>; 2] {
-    let stop = CancellationToken::new();
-    let puts = async {
-        let (mut longest, mut random) = (Duration::ZERO, Random::new(1));
-        loop {
-            let (key, value) = (Bytes::from_static(b"bench/bystander"), value(&mut random, VALUE_BYTES));
-            let sent = Instant::now();
-            let response = kv.put(pb::PutRequest { key, value, ..Default::default() }).await;
-            response.map_err(Error::request("another client's put"))?;
-            longest = longest.max(sent.elapsed());
-            if stop.is_cancelled() {
-                return Ok(time(longest));
-            }
-            sleep(BYSTANDER_PAUSE).await;
-        }
-    };
-    let step = async {
-        let sample = step.await;
-        sleep(after).await;
-        stop.cancel();
-        sample
-    };
-    tokio::join!(step, puts).into()
 }
 
 #[cfg(test)]
