@@ -65,6 +65,13 @@ pub const NAMES: &[&str] = &[
     "snapshot_file::before_rename",
     "snapshot_file::block_loaded",
     "snapshot_file::block_written",
+    "state_files::adopted",
+    "state_files::linked",
+    "state_files::piece_sent",
+    "state_files::piece_written",
+    "state_files::prepared",
+    "state_files::received",
+    "state_files::verified",
     "walAfterSync",
     "walBeforeSync",
 ];

@@ -2,7 +2,7 @@
 
 use std::io::{self, Read, Seek, SeekFrom, Write};
 
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 
 use crate::Error;
 
@@ -12,6 +12,28 @@ const DIGEST_BYTES: u64 = 32;
 const SECTOR_BYTES: u64 = 512;
 
 const CHUNK_BYTES: u64 = 1 << 20;
+
+/// Computes a digest piece by piece. Without the processor's SHA extensions, this library is over twice as fast as `sha2`.
+pub struct Hasher(Context);
+
+impl Default for Hasher {
+    fn default() -> Self {
+        Hasher(Context::new(&SHA256))
+    }
+}
+
+impl Hasher {
+    /// Adds the next bytes.
+    pub fn update(&mut self, bytes: &[u8]) {
+        self.0.update(bytes);
+    }
+
+    /// The digest of all that was added.
+    #[must_use]
+    pub fn finish(self) -> [u8; 32] {
+        self.0.finish().as_ref().try_into().expect("a SHA-256 has 32 bytes")
+    }
+}
 
 /// Whether a file of this size ends with a digest.
 #[must_use]
@@ -43,14 +65,14 @@ pub fn verify(file: &mut (impl Read + Seek), progress: &mut dyn FnMut(u64)) -> R
 
 fn hash_front(file: &mut (impl Read + Seek), length: u64, progress: &mut dyn FnMut(u64)) -> io::Result<[u8; 32]> {
     file.rewind()?;
-    let (mut hash, mut done) = (Sha256::new(), 0);
+    let (mut hash, mut done) = (Hasher::default(), 0);
     let mut buffer = vec![0; length.min(CHUNK_BYTES) as usize];
     while done < length {
         let chunk = &mut buffer[..(length - done).min(CHUNK_BYTES) as usize];
         file.read_exact(chunk)?;
-        hash.update(&*chunk);
+        hash.update(chunk);
         done += chunk.len() as u64;
         progress(done);
     }
-    Ok(hash.finalize().into())
+    Ok(hash.finish())
 }

@@ -172,6 +172,14 @@ pub trait Snapshot {
         visit: &mut Visit<'_>,
     ) -> Result<(), Error>;
 
+    /// An ascending [`Snapshot::scan`] of many rows that nobody will read again soon. It reads ahead, and spares the cache.
+    ///
+    /// # Errors
+    /// [`Error::Io`] where the engine cannot read.
+    fn scan_bulk(&self, family: Family, from: &[u8], to: Option<&[u8]>, visit: &mut Visit<'_>) -> Result<(), Error> {
+        self.scan(family, from, to, Direction::Ascending, visit)
+    }
+
     /// The values at `keys`, in their order, which is cheaper than a get for each.
     ///
     /// # Errors
@@ -261,6 +269,16 @@ pub trait Engine: Send + Sync + 'static {
     /// # Errors
     /// [`Error::NoSpace`] or [`Error::Io`].
     fn checkpoint(&self, folder: &Path) -> Result<(), Error>;
+
+    /// Whether [`Engine::checkpoint`] writes RocksDB's files, and the engine can be opened on another member's.
+    fn has_files(&self) -> bool {
+        false
+    }
+
+    /// Whether much more written to `family` would make the engine delay all writes. Work in the background waits then.
+    fn is_backlogged(&self, _family: Family) -> bool {
+        false
+    }
 
     /// Removes the engine's files once its last handle is dropped: it has been replaced, and only readers still hold it. One
     /// without files has nothing to do.

@@ -14,8 +14,8 @@ mod full_disk_test;
 mod garbage;
 mod options;
 mod read_only;
+mod snapshot;
 
-use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,16 +25,16 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
-    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, ReadOptions, ReadTier, SnapshotWithThreadMode, WriteBatch,
-    WriteOptions, properties,
+    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, ReadOptions, ReadTier, WriteBatch, WriteOptions, properties,
 };
 
-use self::background::{Wish, Work, check_running, compact_on_wish, drop_files, flush, send_wish};
+use self::background::{Wish, Work, check_running, compact_on_wish, drop_files, flush, is_backlogged, send_wish};
 pub(crate) use self::directory::{DAMAGE_NOTE, table_that_fails_with};
-use self::garbage::{Garbage, Skipped, waste_of_seek};
+use self::garbage::Garbage;
 use self::options::{database_options, family_options};
-use super::holds::{Hold, Holds};
-use super::{Batch, Direction, Engine, Error, Family, Op, Seek, SharedSnapshot, Snapshot, Visit, schema};
+use self::snapshot::{OwnedSnapshot, RocksSnapshot};
+use super::holds::Holds;
+use super::{Batch, Engine, Error, Family, Op, SharedSnapshot, Snapshot, schema};
 
 /// Wishes of [`Engine::compact_soon`] that wait; further ones are dropped, for they are advice.
 const WISHES_MAX: usize = 64;
@@ -164,14 +164,6 @@ impl RocksEngine {
         let copied = found.into_iter().map(|value| value.map(|value| value.map(|v| Bytes::copy_from_slice(&v))));
         copied.collect::<Result<_, _>>().map_err(|e| self.folder.read_error("multi-get", e))
     }
-
-    fn freeze(&self) -> RocksSnapshot<'_> {
-        let _hold = self.holds.take();
-        let snapshot = self.db.snapshot();
-        let mut get_options = ReadOptions::default();
-        get_options.set_snapshot(&snapshot);
-        RocksSnapshot { engine: self, db: &self.db, folder: &self.folder, get_options, snapshot, _hold }
-    }
 }
 
 impl Drop for RocksEngine {
@@ -190,11 +182,11 @@ impl Drop for RocksEngine {
 
 impl Engine for RocksEngine {
     fn snapshot(&self) -> Box<dyn Snapshot + '_> {
-        Box::new(self.freeze())
+        Box::new(RocksSnapshot::of(self))
     }
 
     fn shared_snapshot(self: Arc<Self>) -> Option<SharedSnapshot> {
-        Some(Arc::new(OwnedSnapshot::new(self, |engine| engine.freeze())))
+        Some(Arc::new(OwnedSnapshot::new(self, |engine| RocksSnapshot::of(engine))))
     }
 
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
@@ -294,6 +286,14 @@ impl Engine for RocksEngine {
             .map_err(|e| error("checkpoint", e))
     }
 
+    fn has_files(&self) -> bool {
+        true
+    }
+
+    fn is_backlogged(&self, family: Family) -> bool {
+        is_backlogged(&self.db, family)
+    }
+
     fn discard(&self) {
         self.folder.discarded.store(true, Ordering::Release);
     }
@@ -307,126 +307,6 @@ impl Engine for RocksEngine {
             Ok(()) | Err(Error::NoSpace { .. }) => None,
             Err(standing) => Some(standing),
         }
-    }
-}
-
-struct RocksSnapshot<'a> {
-    engine: &'a RocksEngine,
-    db: &'a DB,
-    folder: &'a Folder,
-    /// Points to `snapshot`; created once for all gets.
-    get_options: ReadOptions,
-    snapshot: SnapshotWithThreadMode<'a, DB>,
-    /// Dropped after `snapshot`.
-    _hold: Hold<Wish>,
-}
-
-self_cell::self_cell!(
-    /// A snapshot together with the engine that it borrows.
-    struct OwnedSnapshot {
-        owner: Arc<RocksEngine>,
-        #[covariant]
-        dependent: RocksSnapshot,
-    }
-);
-
-impl Snapshot for OwnedSnapshot {
-    fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        self.borrow_dependent().get(family, key)
-    }
-
-    fn scan(
-        &self,
-        family: Family,
-        from: &[u8],
-        to: Option<&[u8]>,
-        direction: Direction,
-        visit: &mut Visit<'_>,
-    ) -> Result<(), Error> {
-        self.borrow_dependent().scan(family, from, to, direction, visit)
-    }
-
-    fn get_many(&self, family: Family, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>, Error> {
-        self.borrow_dependent().get_many(family, keys)
-    }
-
-    fn seeker(&self, family: Family) -> Box<Seek<'_>> {
-        self.borrow_dependent().seeker(family)
-    }
-}
-
-impl Snapshot for RocksSnapshot<'_> {
-    fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        let found = self.db.get_pinned_cf_opt(handle(self.db, family), key, &self.get_options);
-        Ok(found.map_err(|e| self.folder.read_error("get", e))?.map(|value| Bytes::copy_from_slice(&value)))
-    }
-
-    fn scan(
-        &self,
-        family: Family,
-        from: &[u8],
-        to: Option<&[u8]>,
-        direction: Direction,
-        visit: &mut Visit<'_>,
-    ) -> Result<(), Error> {
-        if to.is_some_and(|to| to <= from) {
-            return Ok(());
-        }
-        let mut options = ReadOptions::default();
-        options.set_snapshot(&self.snapshot);
-        options.set_iterate_lower_bound(from);
-        if let Some(to) = to {
-            options.set_iterate_upper_bound(to);
-        }
-        let mut rows = self.db.raw_iterator_cf_opt(handle(self.db, family), options);
-        let (skipped, mut visited) = (Skipped::start(), 0);
-        match direction {
-            Direction::Ascending => rows.seek(from),
-            Direction::Descending => rows.seek_to_last(),
-        }
-        while let Some((key, value)) = rows.item() {
-            visited += 1;
-            if let ControlFlow::Break(()) = visit(key, value) {
-                break;
-            }
-            match direction {
-                Direction::Ascending => rows.next(),
-                Direction::Descending => rows.prev(),
-            }
-        }
-        if let Some(rest) = self.engine.garbage.after_scan(family, skipped.waste(visited)) {
-            let to = to.unwrap_or(&[u8::MAX; 9]);
-            let (from, to) = match (rows.key(), direction) {
-                (None, _) => (from, to),
-                (Some(last), Direction::Ascending) => (from, last),
-                (Some(last), Direction::Descending) => (last, to),
-            };
-            self.engine.clean_up(family, from, to, Work::RemoveGarbage(rest));
-        }
-        rows.status().map_err(|e| self.folder.read_error("scan", e))
-    }
-
-    fn get_many(&self, family: Family, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>, Error> {
-        self.engine.multi_get(family, keys, &self.get_options)
-    }
-
-    fn seeker(&self, family: Family) -> Box<Seek<'_>> {
-        let mut options = ReadOptions::default();
-        options.set_snapshot(&self.snapshot);
-        let mut rows = self.db.raw_iterator_cf_opt(handle(self.db, family), options);
-        let mut waste = 0;
-        Box::new(move |from, found| {
-            waste += waste_of_seek(|| rows.seek(from));
-            if waste >= garbage::WASTE_MAX
-                && let Some(rest) = self.engine.garbage.after_seeks(family, std::mem::take(&mut waste))
-            {
-                self.engine.clean_up(family, &from[..from.len().min(1)], &[u8::MAX], Work::RemoveGarbage(rest));
-            }
-            if let Some((key, value)) = rows.item() {
-                found(key, value);
-            }
-            rows.status().map_err(|e| self.folder.read_error("seek", e))
-        })
     }
 }
 

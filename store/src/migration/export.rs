@@ -3,9 +3,10 @@
 //! The database has the layout of etcd 3.5 and names no cluster version, so that 3.4 and later versions accept it too.
 
 mod directory;
+mod stream;
 
 use std::fs::File;
-use std::io::{self, BufWriter, Seek};
+use std::io::{self, BufWriter, Seek, Write};
 use std::ops::ControlFlow;
 
 use fairlead_etcdfile::bolt::{BucketWriter, Writer};
@@ -14,6 +15,7 @@ use fairlead_etcdfile::wal::Position;
 use prost::Message;
 
 pub(crate) use self::directory::{EtcdCluster, export_snap_dir};
+pub(crate) use self::stream::StreamedExport;
 use super::buckets::{self, ours};
 use crate::alarm::Alarms;
 use crate::apply::{batches, meta, requests};
@@ -28,7 +30,11 @@ const STORAGE_VERSION: &[u8] = b"3.5.0";
 
 const BUFFER_BYTES: usize = 1 << 20;
 
-type Bucket<'a, 'f> = BucketWriter<'a, BufWriter<&'f mut File>>;
+trait Output: Write + Seek {}
+
+impl<T: Write + Seek> Output for T {}
+
+type Bucket<'a, 'f> = BucketWriter<'a, BufWriter<&'f mut dyn Output>>;
 
 /// What a replay of the log on top of a backup needs: the bucket, the prefix in `Family::Meta`, and the bytes kept of each value.
 pub(super) const REPLAY_TABLES: [(&str, &[u8], usize); 3] = [
@@ -41,17 +47,23 @@ pub(super) const REPLAY_TABLES: [(&str, &[u8], usize); 3] = [
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
     Backup,
+    /// The pages of a backup, in which values may be zeros.
+    BackupLayout,
     /// An etcd member starts on it. It has neither alarms nor [`REPLAY_TABLES`].
     Member,
 }
 
 /// Writes `state` into the empty `file`, and rewinds it.
 pub(crate) fn export(state: &dyn Snapshot, file: &mut File) -> io::Result<()> {
-    // etcd counts log entries from 1.
-    let (term, index) = meta::applied(state).map_err(io::Error::other)?.map_or((0, 0), |(term, at)| (term, at + 1));
-    write_database(state, &members(state)?, Position { index, term }, Purpose::Backup, file)?;
+    write_backup(state, Purpose::Backup, file)?;
     digest::append(file)?;
     file.rewind()
+}
+
+fn write_backup(state: &dyn Snapshot, purpose: Purpose, file: &mut dyn Output) -> io::Result<()> {
+    // etcd counts log entries from 1.
+    let (term, index) = meta::applied(state).map_err(io::Error::other)?.map_or((0, 0), |(term, at)| (term, at + 1));
+    write_database(state, &members(state)?, Position { index, term }, purpose, file)
 }
 
 fn write_database(
@@ -59,11 +71,11 @@ fn write_database(
     members: &[buckets::Member],
     at: Position,
     purpose: Purpose,
-    file: &mut File,
+    file: &mut dyn Output,
 ) -> io::Result<()> {
-    let is_backup = purpose == Purpose::Backup;
+    let is_backup = purpose != Purpose::Member;
     let mut compacted = -1;
-    let mut database = Writer::new(BufWriter::with_capacity(BUFFER_BYTES, &mut *file))?;
+    let mut database = Writer::new(BufWriter::with_capacity(BUFFER_BYTES, file))?;
     database.bucket(buckets::ALARM.as_bytes(), |out| if is_backup { write_alarms(state, out) } else { Ok(()) })?;
     database.bucket(buckets::AUTH.as_bytes(), |out| write_auth(state, out))?;
     for (name, prefix) in [(buckets::AUTH_ROLES, ours::ROLE), (buckets::AUTH_USERS, ours::USER)] {
@@ -76,7 +88,8 @@ fn write_database(
             database.bucket(name.as_bytes(), |out| write_sorted(records, out))?;
         }
     }
-    database.bucket(buckets::KEY.as_bytes(), |out| write_versions(state, out).map(|found| compacted = found))?;
+    database
+        .bucket(buckets::KEY.as_bytes(), |out| write_versions(state, purpose, out).map(|found| compacted = found))?;
     database.bucket(buckets::LEASE.as_bytes(), |out| write_leases(state, out))?;
     database.bucket(buckets::MEMBERS.as_bytes(), |out| {
         let record = |member: &buckets::Member| Ok((format!("{:x}", member.id).into(), serde_json::to_vec(member)?));
@@ -137,9 +150,10 @@ fn write_auth(state: &dyn Snapshot, out: &mut Bucket<'_, '_>) -> io::Result<()> 
 }
 
 /// Returns the compact revision.
-fn write_versions(state: &dyn Snapshot, out: &mut Bucket<'_, '_>) -> io::Result<i64> {
+fn write_versions(state: &dyn Snapshot, purpose: Purpose, out: &mut Bucket<'_, '_>) -> io::Result<i64> {
     let (mut result, mut last, mut has_empty_key) = (Ok(()), 1, false);
-    let exported = mvcc::export(state, &mut |version| {
+    let export = if purpose == Purpose::BackupLayout { mvcc::export_lengths } else { mvcc::export };
+    let exported = export(state, &mut |version| {
         last = version.revision.main;
         has_empty_key |= version.record.is_empty();
         result = out.put(&buckets::revision_key(version.revision, version.tombstone), version.record);

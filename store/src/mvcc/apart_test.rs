@@ -197,7 +197,7 @@ fn migration_that_is_killed_at_any_step_loses_nothing() {
                 match compact::step(&store.mvcc.shared).unwrap() {
                     Step::Flushed(engine) => compact::remove(&store.mvcc.shared, &engine).unwrap(),
                     Step::Migrated => migrated += 1,
-                    Step::More => {}
+                    Step::More(_) => {}
                     Step::Idle => is_done = true,
                 }
             }

@@ -11,6 +11,7 @@
 //! revision counts as gone whether or not it is.
 
 use std::ops::ControlFlow;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
@@ -33,6 +34,11 @@ use crate::watch::{Event, Kind};
 /// Keys of one DeleteRange that are deleted in Latest one by one; more are one range tombstone, which costs a read that
 /// crosses it about 1 µs, where a hundred thousand point tombstones cost 23 ms.
 const POINT_DELETES_MAX: usize = 64;
+
+/// The same for the rows of LeaseKeys when a lease ends. It is higher, because leases end often.
+const ATTACHMENT_DELETES_MAX: usize = 4096;
+/// The keys of a lease that are looked up together.
+const LOOKUPS_TOGETHER_MAX: usize = 256;
 
 /// A key before a change.
 pub(crate) enum Prior {
@@ -62,11 +68,8 @@ struct Doomed {
 impl Group<'_> {
     /// What is known of `key` before it changes; read from the engine only where the cache does not do.
     pub(crate) fn prior(&mut self, key: &Bytes, with_kv: bool) -> Result<Prior, Error> {
-        if let Some(version) = self.group.overlay.last(key) {
-            return Ok(match &version.live {
-                Some((head, kv)) => Prior::Live(*head, Some(kv.clone())),
-                None => Prior::Dead(Some(Grave { revision: version.revision, earlier: version.earlier })),
-            });
+        if let Some(prior) = self.changed(key) {
+            return Ok(prior);
         }
         if !with_kv
             && let Some(head) = self.headers.get(key)
@@ -163,6 +166,7 @@ impl Group<'_> {
             let head = changed.map_or_else(|| head_of(&row), |(head, _)| Ok(*head))?;
             let kept = with_kv || self.must_keep(&head);
             let kv = row.fetch(&before, kept)?.or_else(|| kept.then(|| Bytes::copy_from_slice(row.kv)));
+            self.shared.bulk_deletes.fetch_add(1, Ordering::Relaxed);
             doomed.push(Doomed { key: Bytes::copy_from_slice(row.key), head, kv });
             Ok(ControlFlow::Continue(()))
         })?;
@@ -181,6 +185,55 @@ impl Group<'_> {
             self.write_tombstone(gone);
         }
         Ok(removed)
+    }
+
+    /// Deletes `keys`, which are all keys of `lease`, in their order.
+    pub(crate) fn delete_attached(&mut self, lease: i64, keys: &[Bytes]) -> Result<(), Error> {
+        self.shared.bulk_deletes.fetch_add(keys.len(), Ordering::Relaxed);
+        self.group.batch.ops.reserve(3 * keys.len());
+        self.group.open.reserve(keys.len());
+        let (from, to) = schema::lease_key_range(lease);
+        let detached = to.filter(|_| keys.len() > ATTACHMENT_DELETES_MAX);
+        if let Some(to) = detached {
+            self.group.batch.delete_range(Family::LeaseKeys, from.to_vec(), to.to_vec());
+        }
+        for some in keys.chunks(LOOKUPS_TOGETHER_MAX) {
+            let known: Vec<_> = some.iter().map(|key| self.known(key)).collect();
+            let unknown = some.iter().zip(&known).filter(|(_, known)| known.is_none());
+            let rows: Vec<Bytes> = unknown.map(|(key, _)| schema::key(key)).collect();
+            let mut values = self.engine.get_many(Family::Latest, &rows)?.into_iter();
+            for (key, known) in some.iter().zip(known) {
+                let row = schema::key(key);
+                let prior = match known {
+                    Some(prior) => prior,
+                    None => {
+                        let Some(value) = values.next().flatten() else { continue };
+                        let found = read_latest(&row, &value)?;
+                        Prior::Live(head_of(&found)?, (found.parts == Parts::All).then(|| value.slice_ref(found.kv)))
+                    }
+                };
+                if let Prior::Live(head, kv) = prior {
+                    self.group.batch.delete(Family::Latest, row);
+                    let head = Head { lease: if detached.is_some() { 0 } else { head.lease }, ..head };
+                    self.write_tombstone(Doomed { key: key.clone(), head, kv });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// What a delete needs to know of `key`, if that is in memory.
+    fn known(&self, key: &[u8]) -> Option<Prior> {
+        let cached = || self.headers.peek(key).filter(|head| !self.must_keep(head));
+        self.changed(key).or_else(|| cached().map(|head| Prior::Live(*head, None)))
+    }
+
+    /// `key` as this group has left it, if it has changed it.
+    fn changed(&self, key: &[u8]) -> Option<Prior> {
+        self.group.overlay.last(key).map(|version| match &version.live {
+            Some((head, kv)) => Prior::Live(*head, Some(kv.clone())),
+            None => Prior::Dead(Some(Grave { revision: version.revision, earlier: version.earlier })),
+        })
     }
 
     /// Everything about a delete but the row of Latest.
@@ -306,4 +359,45 @@ fn head_of(row: &Row<'_>) -> Result<Head, Error> {
         is_apart: row.parts != Parts::All,
         earlier: Earlier::of(row.earlier),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use fairlead_proto::served::etcdserverpb as pb;
+
+    use super::*;
+    use crate::engine::mem::MemEngine;
+    use crate::engine::{Batch, Engine};
+    use crate::mvcc::{Config, Consistency, Mvcc};
+
+    #[test]
+    fn a_large_lease_is_revoked_after_a_restart_and_its_id_used_again() {
+        let (engine, count) = (Arc::new(MemEngine::new()), ATTACHMENT_DELETES_MAX + 1);
+        let mut leases = Batch::default();
+        for (key, value) in [7, 8].map(|id| crate::lease::record(id, 60, 0)) {
+            leases.put(Family::Leases, key, value);
+        }
+        engine.write(leases).unwrap();
+        let put = |group: &mut Group<'_>, key: String, lease| {
+            group.put(&pb::PutRequest { key: key.into(), lease, ..Default::default() }, &|_| true).unwrap().unwrap();
+        };
+        let (_, mut writer) = Mvcc::open(engine.clone(), Config::default()).unwrap();
+        let mut group = writer.begin();
+        (0..count).for_each(|number| put(&mut group, format!("k{number}"), 7));
+        put(&mut group, "other".into(), 8);
+        group.compact(100).unwrap().unwrap();
+        group.commit().unwrap();
+
+        let (mvcc, mut writer) = Mvcc::open(engine.clone(), Config::default()).unwrap();
+        let mut group = writer.begin();
+        put(&mut group, "new".into(), 7);
+        assert_eq!(group.revoke(7).unwrap(), count as i64 + 1);
+        put(&mut group, "k5".into(), 7);
+        group.commit().unwrap();
+        assert_eq!((mvcc.keys(), mvcc.bulk_deletes()), (2, count + 1));
+        assert_eq!(mvcc.read(|view| [7, 8].map(|id| view.lease_keys(id).unwrap())), [["k5"], ["other"]]);
+        Consistency::check(&*engine.snapshot()).unwrap();
+    }
 }

@@ -42,12 +42,15 @@ use super::revision::{Compaction, NEVER_COMPACTED, Revision};
 use super::store::{Mvcc, Shared};
 use super::view::View;
 use crate::engine::schema::{self, HistoryHeader};
-use crate::engine::{self, Batch, Direction, Engine, Family, Snapshot};
+use crate::engine::{self, Batch, Engine, Family, Snapshot};
 use crate::planted::{self, Bug};
 use crate::simulated;
 
 /// How long a full device is left alone before the next try.
 const NO_SPACE_PAUSE: Duration = Duration::from_secs(1);
+
+/// How long the engine is left to its flushes before it is asked again.
+const BACKLOG_PAUSE: Duration = Duration::from_millis(5);
 
 /// Bytes after which a step ends, so that writing what it copies does not hold up apply.
 pub(super) const STEP_BYTES_MAX: usize = 1 << 20;
@@ -122,8 +125,8 @@ pub fn removal_of(snapshot: &dyn Snapshot) -> Result<Removal, Error> {
 
 /// What a step has come to.
 pub(crate) enum Step {
-    /// There is more to do.
-    More,
+    /// There is more to do, after this many rows of History.
+    More(usize),
     /// The base revision is durable in this engine, so the rows below it may go.
     Flushed(Arc<dyn Engine>),
     /// Some values of an earlier format were moved apart.
@@ -146,7 +149,7 @@ impl Mvcc {
     /// Does one step of [`Mvcc::finish_compaction`]. Returns whether there was one.
     pub(crate) fn advance_compaction(&self) -> Result<bool, Error> {
         match step(&self.shared)? {
-            Step::More | Step::Migrated => Ok(true),
+            Step::More(_) | Step::Migrated => Ok(true),
             Step::Flushed(engine) => remove(&self.shared, &engine).map(|()| true),
             Step::Idle => Ok(false),
         }
@@ -178,7 +181,7 @@ impl Compactor {
     /// What ends the process.
     pub async fn run(self, shutdown: CancellationToken) -> Result<(), Error> {
         let metrics = self.shared.config.metrics.clone();
-        let mut begun = None;
+        let (mut begun, mut rows_since_pause) = (None, 0);
         loop {
             if self.shared.fences_wanted.swap(false, Ordering::AcqRel) {
                 match self.blocking(build_fences).await {
@@ -188,11 +191,20 @@ impl Compactor {
                     Err(error) => tracing::warn!(%error, "mvcc: failed to build the index for counts"),
                 }
             }
+            while self.shared.published().engine.is_backlogged(Family::Base) && !shutdown.is_cancelled() {
+                tokio::time::sleep(BACKLOG_PAUSE).await;
+            }
             let step_begun = Instant::now();
             let pause = match self.blocking(step).await {
-                Ok(Step::More) => {
+                Ok(Step::More(rows)) => {
                     begun.get_or_insert(step_begun);
                     metrics.compaction_step.observe(millis(step_begun));
+                    // Large values end a step early. The pause is for a number of rows, as in etcd.
+                    rows_since_pause += rows;
+                    if rows_since_pause < self.shared.config.compact_step_rows_max && !shutdown.is_cancelled() {
+                        continue;
+                    }
+                    rows_since_pause = 0;
                     self.shared.config.compact_step_pause
                 }
                 Ok(Step::Flushed(engine)) => match self.blocking(move |shared| remove(shared, &engine)).await {
@@ -319,7 +331,7 @@ pub(crate) fn step(shared: &Shared) -> Result<Step, Error> {
     if done {
         fail::fail_point!("compactAfterSetFinishedCompact");
     }
-    Ok(Step::More)
+    Ok(Step::More(sorted.rows))
 }
 
 /// Some rows of History sorted out.
@@ -331,6 +343,8 @@ struct Sorted {
     next: Option<Revision>,
     /// Versions that this compaction takes away, as etcd counts them: each that another has replaced, and tombstones.
     removed: u64,
+    /// Rows that were looked at.
+    rows: usize,
     /// Bytes of the rows that were looked at, and of the records that were looked up.
     bytes: usize,
     /// Of the rows up to `next`; `None` where a binary that keeps none has done a part of this compaction.
@@ -346,18 +360,18 @@ impl Sorted {
         rows_max: usize,
     ) -> Result<Sorted, Error> {
         let mut sorted =
-            Sorted { batch: Batch::default(), graves: Vec::new(), next: None, removed: 0, bytes: 0, checksum };
+            Sorted { batch: Batch::default(), graves: Vec::new(), next: None, removed: 0, rows: 0, bytes: 0, checksum };
         let from = schema::revision(progress.next.main, progress.next.sub);
         let to = schema::revision(running.ceiling + 1, 0);
-        let (mut result, mut rows) = (Ok(()), 0);
-        view.snapshot().scan(Family::History, &from, Some(&to), Direction::Ascending, &mut |row, value| {
+        let mut result = Ok(());
+        view.snapshot().scan_bulk(Family::History, &from, Some(&to), &mut |row, value| {
             let step = schema::read_revision(row).ok_or_else(|| Error::undecodable(Family::History, row));
             let step = step.and_then(|at| {
-                rows += 1;
-                if rows > rows_max || sorted.bytes >= STEP_BYTES_MAX {
+                if sorted.rows >= rows_max || sorted.bytes >= STEP_BYTES_MAX {
                     sorted.next = Some(at.into());
                     return Ok(ControlFlow::Break(()));
                 }
+                sorted.rows += 1;
                 sorted.look_at(view, progress, running, at.into(), value)?;
                 Ok(ControlFlow::Continue(()))
             });
@@ -449,7 +463,7 @@ pub(crate) fn remove(shared: &Shared, engine: &Arc<dyn Engine>) -> Result<(), Er
 pub(crate) fn run_to_end(shared: &Shared) -> Result<(), Error> {
     loop {
         match step(shared)? {
-            Step::More | Step::Migrated => {}
+            Step::More(_) | Step::Migrated => {}
             Step::Flushed(engine) => remove(shared, &engine)?,
             Step::Idle => return Ok(()),
         }

@@ -75,7 +75,7 @@ fn a_compaction_cut_at_any_step_is_taken_up_and_changes_nothing_that_is_readable
             let mut done = false;
             for _ in 0..cut {
                 match compact::step(&mvcc.shared).expect("stepped") {
-                    Step::More | Step::Migrated => {}
+                    Step::More(_) | Step::Migrated => {}
                     Step::Flushed(engine) => compact::remove(&mvcc.shared, &engine).expect("removed"),
                     Step::Idle => done = true,
                 }

@@ -8,6 +8,7 @@
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
@@ -18,11 +19,11 @@ use super::key_row::{read_grave, read_latest};
 use super::layout::Layout;
 use super::live::Parts;
 use super::record::{KeyValue, kv_offset};
-use super::revision::{FIRST_REVISION, Revision, State};
+use super::revision::{FIRST_REVISION, Revision, State, revision_of};
 use super::size::row_bytes;
 use super::store::read_state;
-use crate::engine::Family;
 use crate::engine::schema::{self, HistoryHeader};
+use crate::engine::{Family, Snapshot};
 
 /// Live keys whose value is compared with their last event: about 50 MB. Further keys are matched by key and revision.
 const VALUES_COMPARED_MAX: usize = 1 << 20;
@@ -158,6 +159,24 @@ impl Consistency {
             problems: Vec::new(),
             problems_unlisted: 0,
         })
+    }
+
+    /// Checks a whole state, and so reads all its rows. The error describes the problem.
+    pub(crate) fn check(state: &dyn Snapshot) -> Result<(), String> {
+        let mut records = HashMap::new();
+        for name in Consistency::RECORDS {
+            records.extend(state.get(Family::Meta, name).map_err(|error| error.to_string())?.map(|it| (name, it)));
+        }
+        let revision = revision_of(state).map_err(|error| error.to_string())?;
+        let mut check = Consistency::new(revision, |name| records.get(name).cloned(), true)?;
+        for family in Family::ALL {
+            let scanned = state.scan_bulk(family, b"", None, &mut |key, value| {
+                check.row(family, key, value);
+                ControlFlow::Continue(())
+            });
+            scanned.map_err(|error| error.to_string())?;
+        }
+        check.finish()
     }
 
     /// Takes the next row.

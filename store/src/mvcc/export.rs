@@ -12,14 +12,16 @@ use bytes::Bytes;
 
 use super::error::Error;
 use super::events::read_change;
-use super::hash::{Oldest, etcd_row};
+use super::hash::etcd_row;
 use super::key_range::KeyRange;
-use super::live::{Live, stop_at_error};
+use super::key_row::read_latest;
+use super::live::{Live, Parts, stop_at_error};
+use super::oldest::{Held, Kept, Oldest};
 use super::record::KeyValue;
 use super::revision::Revision;
 use super::view::View;
 use crate::engine::schema::{self, HistoryHeader};
-use crate::engine::{Direction, Family, Snapshot};
+use crate::engine::{Family, Snapshot};
 
 /// A row of etcd's `key` bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,23 +40,51 @@ pub(crate) struct Exported {
     pub compact_revision: i64,
 }
 
+/// What a pass holds of a row up to the compact revision.
+enum Source {
+    /// A live key with a large value.
+    Apart,
+    /// Any other version, which is found by its key.
+    Key(Box<[u8]>),
+    /// A live record of which only the length is wanted.
+    Length(usize),
+}
+
+impl Held for Source {
+    fn is_apart(&self) -> bool {
+        matches!(self, Source::Apart)
+    }
+
+    fn heap_bytes(&self) -> usize {
+        match self {
+            Source::Key(key) => key.len(),
+            Source::Apart | Source::Length(_) => 0,
+        }
+    }
+}
+
+type VisitVersion<'a> = dyn FnMut(StoredVersion<'_>) -> ControlFlow<()> + 'a;
+
 /// Visits the rows of the state in `snapshot`, until `visit` breaks.
-pub(crate) fn export(
-    snapshot: &dyn Snapshot,
-    visit: &mut dyn FnMut(StoredVersion<'_>) -> ControlFlow<()>,
-) -> Result<Exported, Error> {
+pub(crate) fn export(snapshot: &dyn Snapshot, visit: &mut VisitVersion<'_>) -> Result<Exported, Error> {
     View::at(snapshot).export(visit)
+}
+
+/// Like [`export`], but a record may be zeros of the same length, which spares reading it.
+pub(crate) fn export_lengths(snapshot: &dyn Snapshot, visit: &mut VisitVersion<'_>) -> Result<Exported, Error> {
+    View::at(snapshot).export_rows(false, visit)
 }
 
 impl View<'_> {
     /// Like [`export`].
-    pub(crate) fn export(
-        &self,
-        visit: &mut dyn FnMut(StoredVersion<'_>) -> ControlFlow<()>,
-    ) -> Result<Exported, Error> {
+    pub(crate) fn export(&self, visit: &mut VisitVersion<'_>) -> Result<Exported, Error> {
+        self.export_rows(true, visit)
+    }
+
+    fn export_rows(&self, with_values: bool, visit: &mut VisitVersion<'_>) -> Result<Exported, Error> {
         self.sound()?;
         let compacted = self.compact_revision();
-        if compacted <= 0 || self.export_compacted(visit)?.is_continue() {
+        if compacted <= 0 || self.export_compacted(with_values, visit)?.is_continue() {
             self.scan_history(compacted.max(0) + 1, None, &mut |row, value| {
                 etcd_row(row, &self.whole_row(row, value)?, &mut *visit)
             })?;
@@ -62,24 +92,30 @@ impl View<'_> {
         Ok(Exported { revision: self.revision(), compact_revision: compacted })
     }
 
-    fn export_compacted(
-        &self,
-        visit: &mut dyn FnMut(StoredVersion<'_>) -> ControlFlow<()>,
-    ) -> Result<ControlFlow<()>, Error> {
+    fn export_compacted(&self, with_values: bool, visit: &mut VisitVersion<'_>) -> Result<ControlFlow<()>, Error> {
         let superseded = self.superseded_at_compaction()?;
-        let mut after = Revision::default();
+        let (mut after, mut zeros) = (Revision::default(), Vec::new());
         loop {
-            let oldest = self.oldest_keys(after, &superseded)?;
-            let is_last_pass = oldest.is_complete();
-            for kept in oldest.into_sorted() {
-                after = kept.revision;
-                let (tombstone, record) = self.row_at_compaction(after, &kept.bytes.unwrap_or_default())?;
-                if visit(StoredVersion { revision: after, tombstone, record: &record }).is_break() {
-                    return Ok(ControlFlow::Break(()));
-                }
-            }
-            if is_last_pass {
-                return Ok(ControlFlow::Continue(()));
+            let oldest = self.oldest_keys(after, &superseded, with_values)?;
+            let resume_after = oldest.resume_after();
+            let flow = oldest.visit(self, &mut |&Kept { revision, ref held }, record| {
+                let mut visit = |tombstone, record: &[u8]| visit(StoredVersion { revision, tombstone, record });
+                Ok(match (held, record) {
+                    (_, Some(record)) => visit(false, record),
+                    (Source::Apart, None) => visit(false, &self.record(revision)?),
+                    (Source::Key(key), None) => {
+                        let (tombstone, record) = self.row_at_compaction(revision, key)?;
+                        visit(tombstone, &record)
+                    }
+                    (Source::Length(bytes), None) => {
+                        zeros.resize(zeros.len().max(*bytes), 0);
+                        visit(false, &zeros[..*bytes])
+                    }
+                })
+            })?;
+            match resume_after {
+                Some(last) if flow.is_continue() => after = last,
+                _ => return Ok(flow),
             }
         }
     }
@@ -96,17 +132,30 @@ impl View<'_> {
     }
 
     /// The keys of the next rows above `after` and up to the compact revision.
-    fn oldest_keys(&self, after: Revision, superseded: &BTreeSet<Revision>) -> Result<Oldest, Error> {
+    fn oldest_keys(
+        &self,
+        after: Revision,
+        superseded: &BTreeSet<Revision>,
+        with_values: bool,
+    ) -> Result<Oldest<Source>, Error> {
         let compacted = self.compact_revision();
-        let mut oldest = Oldest::new(self.hash_buffer_bytes_max());
-        let mut offer = |revision: Revision, key: &[u8]| {
-            if revision > after && revision.main <= compacted {
-                oldest.offer(revision, Some(key));
-            }
-            Ok(ControlFlow::Continue(()))
-        };
-        let all = KeyRange::Span(Bytes::new(), None);
-        self.visit(&all, self.revision(), Direction::Ascending, &mut |row| offer(row.revision, row.key))?;
+        let is_due = |revision: &Revision| *revision > after && revision.main <= compacted;
+        let (mut oldest, mut result) = (Oldest::new(self.hash_buffer_bytes_max()), Ok(()));
+        let (from, to) = KeyRange::Span(Bytes::new(), None).rows();
+        self.snapshot().scan_bulk(Family::Latest, &from, Some(&to), &mut |row, value| {
+            let step = read_latest(row, value).map(|row| {
+                if is_due(&row.revision) {
+                    oldest.offer(row.revision, || match row.parts {
+                        _ if !with_values => Source::Length(row.record_bytes()),
+                        Parts::All => Source::Key(row.key.into()),
+                        _ => Source::Apart,
+                    });
+                }
+                ControlFlow::Continue(())
+            });
+            stop_at_error(&mut result, step)
+        })?;
+        result?;
         self.scan_history(compacted, None, &mut |row, value| {
             let damaged = || Error::undecodable(Family::History, row);
             let at = Revision::from(schema::read_revision(row).ok_or_else(damaged)?);
@@ -116,10 +165,11 @@ impl View<'_> {
             } else {
                 header.previous.map(Revision::from).filter(|_| !header.created)
             };
-            match needed {
-                Some(revision) => offer(revision, read_change(row, value)?.1),
-                None => Ok(ControlFlow::Continue(())),
+            if let Some(revision) = needed.filter(is_due) {
+                let (_, key) = read_change(row, value)?;
+                oldest.offer(revision, || Source::Key(key.into()));
             }
+            Ok(ControlFlow::Continue(()))
         })?;
         Ok(oldest)
     }
@@ -146,9 +196,8 @@ impl View<'_> {
         let (from, to) = (schema::revision(first, 0), last.map(|last| schema::revision(last + 1, 0)));
         let mut result = Ok(());
         let to = to.as_ref().map(|to| &to[..]);
-        self.snapshot().scan(Family::History, &from, to, Direction::Ascending, &mut |row, value| {
-            stop_at_error(&mut result, visit(row, value))
-        })?;
+        self.snapshot()
+            .scan_bulk(Family::History, &from, to, &mut |row, value| stop_at_error(&mut result, visit(row, value)))?;
         result
     }
 }

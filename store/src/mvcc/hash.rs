@@ -7,29 +7,24 @@
 //! - the changes up to C that are their key's newest up to R and no tombstone.
 //!
 //! The first lie in History in order. The second are those rows of Latest, and those versions before the first change after R,
-//! whose revision is at most C: they lie in the order of keys, so they are sorted, a bounded number of bytes at a time: each
-//! pass keeps the smallest revisions above the last pass's.
+//! whose revision is at most C: they lie in the order of keys, so their checksums are sorted (`oldest`) and then joined.
 //! Promises: the same at every stage of removal, on every member, and as etcd's, but where no key is live at the revision
 //! while changes before the compacted one are kept: there etcd counts those, too. Memory is `hash_buffer_bytes_max`.
 //! Source: etcd `server/storage/mvcc/hash.go`.
 
-use std::collections::BinaryHeap;
 use std::ops::ControlFlow;
 
-use bytes::Bytes;
-
+use super::crc::{self, Part};
 use super::error::Error;
 use super::export::StoredVersion;
 use super::key_row::read_latest;
-use super::live::{Live, Parts, RECORDS_TOGETHER_MAX, stop_at_error};
+use super::live::{Live, Parts, stop_at_error};
+use super::oldest::{Held, Oldest};
 use super::record::{KeyValue, kv_offset};
 use super::revision::Revision;
 use super::view::View;
+use crate::engine::Family;
 use crate::engine::schema::{self, HistoryHeader};
-use crate::engine::{Direction, Family};
-
-/// What one record held for sorting costs beside its bytes.
-const HELD_BYTES: usize = 64;
 
 /// A hash and what it is of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,19 +59,23 @@ impl View<'_> {
     /// The bucket's name, and the versions up to `compact` that are live at `at`.
     pub(super) fn hash_kept(&self, compact: i64, at: i64) -> Result<u32, Error> {
         let mut crc = crc32c::crc32c(b"key");
+        if compact < 0 {
+            return Ok(crc);
+        }
         let mut after = Revision { main: -1, sub: 0 };
         loop {
             let pass = self.oldest_kept(after, compact, at)?;
-            let Some(last) = pass.last() else { return Ok(crc) };
-            after = last.revision;
-            for some in pass.chunks(RECORDS_TOGETHER_MAX) {
-                let apart: Vec<Revision> = some.iter().filter(|it| it.bytes.is_none()).map(|it| it.revision).collect();
-                let mut fetched = self.records(&apart)?.into_iter();
-                for kept in some {
-                    let record = kept.bytes.clone().or_else(|| fetched.next()).expect("one for each revision");
-                    (crc, _) = append(crc, kept.revision, false, &record);
-                }
-            }
+            let resume_after = pass.resume_after();
+            let _all = pass.visit(self, &mut |kept, record| {
+                crc = match (kept.held, record) {
+                    (Some(part), _) => crc::join(crc, part),
+                    (None, Some(record)) => append(crc, kept.revision, false, record).0,
+                    (None, None) => append(crc, kept.revision, false, &self.record(kept.revision)?).0,
+                };
+                Ok(ControlFlow::Continue(()))
+            })?;
+            let Some(last) = resume_after else { return Ok(crc) };
+            after = last;
         }
     }
 
@@ -84,7 +83,7 @@ impl View<'_> {
     pub(super) fn hash_history(&self, mut crc: u32, first: Revision, at: i64) -> Result<u32, Error> {
         let (from, to) = (schema::revision(first.main, first.sub), schema::revision(at + 1, 0));
         let mut result = Ok(());
-        self.snapshot().scan(Family::History, &from, Some(&to), Direction::Ascending, &mut |row, value| {
+        self.snapshot().scan_bulk(Family::History, &from, Some(&to), &mut |row, value| {
             let step = append_change(self, crc, row, value).map(|(appended, _)| {
                 crc = appended;
                 ControlFlow::Continue(())
@@ -95,30 +94,24 @@ impl View<'_> {
     }
 
     /// Of the versions up to the compact revision that count, those above `after` with the smallest revisions, as many as
-    /// the buffer holds, in order.
-    fn oldest_kept(&self, after: Revision, compact: i64, at: i64) -> Result<Vec<Kept>, Error> {
+    /// the buffer holds.
+    fn oldest_kept(&self, after: Revision, compact: i64, at: i64) -> Result<Oldest<Option<Part>>, Error> {
         let mut oldest = Oldest::new(self.hash_buffer_bytes_max());
         let mut result = Ok(());
         let prefix = [schema::KEY_PREFIX];
-        self.snapshot().scan(
-            Family::Latest,
-            &prefix,
-            Some(schema::KEYS_END),
-            Direction::Ascending,
-            &mut |row, value| {
-                let step = read_latest(row, value).map(|row| {
-                    if row.revision.main <= compact && row.revision > after {
-                        oldest.offer(row.revision, (row.parts == Parts::All).then_some(row.kv));
-                    }
-                    ControlFlow::Continue(())
-                });
-                stop_at_error(&mut result, step)
-            },
-        )?;
+        self.snapshot().scan_bulk(Family::Latest, &prefix, Some(schema::KEYS_END), &mut |row, value| {
+            let step = read_latest(row, value).map(|row| {
+                if row.revision.main <= compact && row.revision > after {
+                    oldest.offer(row.revision, || (row.parts == Parts::All).then(|| part(row.revision, row.kv)));
+                }
+                ControlFlow::Continue(())
+            });
+            stop_at_error(&mut result, step)
+        })?;
         result?;
         let mut result = Ok(());
         let from = schema::revision(at + 1, 0);
-        self.snapshot().scan(Family::History, &from, None, Direction::Ascending, &mut |row, value| {
+        self.snapshot().scan_bulk(Family::History, &from, None, &mut |row, value| {
             let mut offer = || {
                 let (header, _) =
                     HistoryHeader::decode(value).ok_or_else(|| Error::undecodable(Family::History, row))?;
@@ -127,14 +120,14 @@ impl View<'_> {
                     && oldest.has_room_for(previous)
                     && let Some(kv) = self.version(previous)?
                 {
-                    oldest.offer(previous, Some(&kv));
+                    oldest.offer(previous, || Some(part(previous, &kv)));
                 }
                 Ok(ControlFlow::Continue(()))
             };
             stop_at_error(&mut result, offer())
         })?;
         result?;
-        Ok(oldest.into_sorted())
+        Ok(oldest)
     }
 }
 
@@ -169,52 +162,14 @@ fn append(crc: u32, revision: Revision, tombstone: bool, kv: &[u8]) -> (u32, usi
     (crc32c::crc32c_append(crc32c::crc32c_append(crc, key), kv), key.len() + kv.len())
 }
 
-/// A version that counts, held for its turn.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Kept {
-    pub revision: Revision,
-    /// Its record for a hash, unless its value is apart; its key for an export.
-    pub bytes: Option<Bytes>,
+/// The checksum of a version that counts; `None` if its value is apart, and is read in its turn.
+impl Held for Option<Part> {
+    fn is_apart(&self) -> bool {
+        self.is_none()
+    }
 }
 
-/// The smallest revisions that fit: the largest goes when there is no room.
-pub(super) struct Oldest {
-    kept: BinaryHeap<Kept>,
-    bytes: usize,
-    bytes_max: usize,
-    /// The smallest that had to go: nothing from there on is held, or the next pass would begin above a gap.
-    ceiling: Option<Revision>,
-}
-
-impl Oldest {
-    pub(super) fn new(bytes_max: usize) -> Oldest {
-        Oldest { kept: BinaryHeap::new(), bytes: 0, bytes_max, ceiling: None }
-    }
-
-    /// Whether everything that was offered is held.
-    pub(super) fn is_complete(&self) -> bool {
-        self.ceiling.is_none()
-    }
-
-    pub(super) fn into_sorted(self) -> Vec<Kept> {
-        self.kept.into_sorted_vec()
-    }
-
-    fn has_room_for(&self, revision: Revision) -> bool {
-        self.ceiling.is_none_or(|ceiling| revision < ceiling)
-    }
-
-    pub(super) fn offer(&mut self, revision: Revision, bytes: Option<&[u8]>) {
-        if !self.has_room_for(revision) {
-            return;
-        }
-        self.bytes += bytes.map_or(0, <[u8]>::len) + HELD_BYTES;
-        self.kept.push(Kept { revision, bytes: bytes.map(Bytes::copy_from_slice) });
-        // One stays, however large, so that each pass gets on.
-        while self.bytes > self.bytes_max && self.kept.len() > 1 {
-            let gone = self.kept.pop().expect("more than one is held");
-            self.bytes -= gone.bytes.map_or(0, |bytes| bytes.len()) + HELD_BYTES;
-            self.ceiling = Some(gone.revision);
-        }
-    }
+fn part(revision: Revision, record: &[u8]) -> Part {
+    let (crc, bytes) = append(0, revision, false, record);
+    Part { crc, bytes: u32::try_from(bytes).expect("records are far below 4 GiB") }
 }

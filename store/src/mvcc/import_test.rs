@@ -53,6 +53,13 @@ pub(super) fn rows_of_view(view: &View<'_>) -> Vec<BucketRow> {
         ControlFlow::Continue(())
     };
     view.export(&mut visit).unwrap();
+    let mut lengths = Vec::new();
+    let mut measure = |row: StoredVersion<'_>| {
+        lengths.push((row.revision, row.tombstone, row.record.len()));
+        ControlFlow::Continue(())
+    };
+    super::export_lengths(view.snapshot(), &mut measure).unwrap();
+    assert!(rows.iter().map(|(at, tombstone, record)| (*at, *tombstone, record.len())).eq(lengths));
     rows
 }
 

@@ -16,6 +16,7 @@ use super::compact::{self, Step};
 use super::consistency_test::{check, rows_of};
 use super::deferred_test::stubs;
 use super::import_test::{self, Compacted};
+use super::key_range::KeyRange;
 use super::layout::APART_BYTES_MIN;
 use super::model::{self, LEASES, Model, in_range};
 use super::{Config, Error, Mvcc, View, Writer};
@@ -348,7 +349,7 @@ impl<C: Crashing> World<C> {
     fn compact_some(&mut self, is_replayed: bool) {
         for _ in 0..self.rng.random_range(1..6) {
             match compact::step(&self.mvcc.shared).expect("stepped") {
-                Step::More | Step::Migrated => {}
+                Step::More(_) | Step::Migrated => {}
                 Step::Flushed(engine) if self.rng.random_bool(0.7) => {
                     compact::remove(&self.mvcc.shared, &engine).expect("removed");
                 }
@@ -490,6 +491,9 @@ fn check_events(view: &View<'_>, model: &Model) {
     let from_each = model.compact.max(0)..=model.revision + 1;
     for from in from_each {
         let found = view.events(from, usize::MAX, usize::MAX).expect("readable");
+        if (from + model.revision) % 4 == 0 || from <= model.compact + 1 {
+            check_search(view, model, from, &found);
+        }
         let rows: Vec<&model::Row> = model.rows.iter().filter(|row| row.main >= from).collect();
         let flat = found.iter().flat_map(|r| r.events.iter().map(|event| (r.revision, event)));
         assert_eq!(flat.clone().count(), rows.len(), "from {from}");
@@ -514,6 +518,22 @@ fn check_events(view: &View<'_>, model: &Model) {
     let some = view.events(model.compact.max(1), 2, usize::MAX).expect("readable");
     assert!(some.len() <= 2);
     assert!(view.events(model.compact.max(1), 9, 1).expect("readable").len() <= 1);
+}
+
+/// A search finds the events of a range that a scan of the history does.
+fn check_search(view: &View<'_>, model: &Model, from: i64, scanned: &[crate::watch::RevisionEvents]) {
+    let some_key = model.rows.get(model.rows.len() / 2).map(|row| row.key.clone()).unwrap_or_default();
+    for range in [KeyRange::One(some_key.clone()), KeyRange::Span(some_key, None)] {
+        let mut expected = scanned.to_vec();
+        expected.iter_mut().for_each(|revision| revision.events.retain(|event| range.contains(&event.key)));
+        expected.retain(|revision| !revision.events.is_empty());
+        if !expected.is_empty() {
+            assert_eq!(view.search_events(&range, from, 0, usize::MAX).expect("readable"), None);
+            assert_eq!(view.search_events(&range, from, usize::MAX, 0).expect("readable"), None);
+        }
+        let found = view.search_events(&range, from, usize::MAX, usize::MAX).expect("readable");
+        assert_eq!(found, (from > model.compact).then_some(expected), "{range:?} from {from}");
+    }
 }
 
 fn check_previous(

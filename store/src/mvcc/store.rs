@@ -4,7 +4,7 @@
 //! what apply has committed.
 
 use std::ops::ControlFlow;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use tokio::sync::{Notify, watch};
@@ -79,6 +79,8 @@ pub(crate) struct Shared {
     pub fences_wanted: AtomicBool,
     /// Changes that were applied while there were no fences.
     pub unfenced_changes: AtomicI64,
+    /// The keys that apply's newest group deletes by range or by lease, as far as it has found them.
+    pub bulk_deletes: AtomicUsize,
     pub remaining: Remaining,
     /// The revision below which no row is left.
     pub removed: watch::Sender<i64>,
@@ -158,6 +160,7 @@ impl Mvcc {
             work_due: Notify::new(),
             fences_wanted: AtomicBool::new(false),
             unfenced_changes: AtomicI64::new(0),
+            bulk_deletes: AtomicUsize::new(0),
             remaining: Remaining::default(),
             removed: watch::Sender::new(removed),
         });
@@ -187,6 +190,11 @@ impl Mvcc {
     #[must_use]
     pub fn keys(&self) -> i64 {
         self.shared.keys.load(Ordering::Acquire)
+    }
+
+    /// How many keys apply's newest group deletes by range or by lease. Only that work is not bounded by the size of a request.
+    pub(crate) fn bulk_deletes(&self) -> usize {
+        self.shared.bulk_deletes.load(Ordering::Relaxed)
     }
 
     /// The size of the database, as etcd means it.

@@ -3,8 +3,9 @@
 use bytes::Bytes;
 
 use super::error::Error;
+use super::key_range::KeyRange;
 use super::store::Mvcc;
-use crate::watch::{RevisionEvents, Source, SourceError};
+use crate::watch::{self, End, RevisionEvents, Source, SourceError};
 
 impl Source for Mvcc {
     fn revision(&self) -> i64 {
@@ -17,6 +18,24 @@ impl Source for Mvcc {
 
     fn events(&self, from: i64, revisions_max: usize, bytes_max: usize) -> Result<Vec<RevisionEvents>, SourceError> {
         self.read(|view| view.events(from, revisions_max, bytes_max)).map_err(failed)
+    }
+
+    fn search(
+        &self,
+        range: &watch::KeyRange,
+        from: i64,
+        keys_max: usize,
+        bytes_max: usize,
+    ) -> Result<Option<(i64, Vec<RevisionEvents>)>, SourceError> {
+        let range = match range.clone() {
+            watch::KeyRange::Key(key) => KeyRange::One(key),
+            watch::KeyRange::Range(first, End::At(end)) => KeyRange::Span(first, Some(end)),
+            watch::KeyRange::Range(first, End::Open) => KeyRange::Span(first, None),
+        };
+        let found = self.read(|view| {
+            Ok(view.search_events(&range, from, keys_max, bytes_max)?.map(|events| (view.revision(), events)))
+        });
+        found.map_err(failed)
     }
 
     fn previous(&self, key: &[u8], previous: (i64, i64)) -> Result<Option<Bytes>, SourceError> {

@@ -9,6 +9,7 @@
 
 use std::cell::OnceCell;
 use std::mem;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Instant;
 
@@ -51,6 +52,7 @@ pub struct Writer {
 impl Writer {
     /// Begins a group. One dropped without a commit leaves no trace.
     pub fn begin(&mut self) -> Group<'_> {
+        self.shared.bulk_deletes.store(0, Ordering::Relaxed);
         fail::fail_point!("beforeStartDBTxn");
         Group {
             shared: &self.shared,
@@ -187,9 +189,7 @@ impl<'w> Group<'w> {
     /// What ends the process.
     pub fn revoke(&mut self, lease: i64) -> Result<i64, Error> {
         let keys = self.lease_keys(lease)?;
-        for key in &keys {
-            self.delete_one(key, false)?;
-        }
+        self.delete_attached(lease, &keys)?;
         self.close_revision();
         Ok(i64::try_from(keys.len()).unwrap_or(i64::MAX))
     }

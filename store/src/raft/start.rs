@@ -213,7 +213,8 @@ pub(crate) async fn start_with(
         let incarnations = incarnations.clone();
         Box::new(move |id, incarnation| incarnations.set(id, incarnation))
     };
-    let applier = Applier::new(mvcc, writer, tables.clone(), hub, &metrics, config.warning_apply_duration, published);
+    let applier =
+        Applier::new(mvcc.clone(), writer, tables.clone(), hub, &metrics, config.warning_apply_duration, published);
     let applier = applier.with_auth(auth, &*opened.state.engine()).map_err(|error| Error::State(error.to_string()))?;
     // Apply would skip the batches of a run that has the number of an earlier one, as a seeded member does.
     let boot = boot.wrapping_add(opened.log.state().last.or(opened.log.state().purged).map_or(0, |id| id.index));
@@ -258,8 +259,11 @@ pub(crate) async fn start_with(
     let replica = Arc::new(replica);
     replica.voting.attach(&replica);
     let inbox = Inbox::new(Arc::clone(&replica), Arc::clone(&opened.state), incoming);
-    let (node, followed) = assemble(config, &replica, inbox, &peers, names.keys().copied().collect());
+    let (node, followed) = assemble(config, &replica, &opened.log, inbox, &peers, names.keys().copied().collect());
     let mut tasks = JoinSet::new();
+    if opened.state.engine().has_files() {
+        tasks.spawn_boxed(node.inbox.remove_abandoned_files());
+    }
     tasks.spawn_boxed(leader::follow(Arc::clone(&node.leadership), followed, shutdown.clone()));
     let members = replica.tables.members.clone();
     members.set_initial_names(names);
@@ -269,7 +273,8 @@ pub(crate) async fn start_with(
     tasks.spawn_boxed(peers::members::follow(peers.clone(), members, replica.raft.clone(), shutdown.clone()));
     tasks.spawn_boxed(peers::probe::run(peers, shutdown.clone()));
     tasks.spawn_boxed(proposer::run(Arc::clone(&node.writes), shutdown.clone()));
-    let sources = fitness::monitor::Sources { log: opened.log.clone(), state: Arc::clone(&opened.state), reserve };
+    let sources =
+        fitness::monitor::Sources { log: opened.log.clone(), state: Arc::clone(&opened.state), reserve, mvcc };
     let (leases, mut periods) = (Arc::clone(&node.leases), Periods::default());
     let age_leases = Box::new(move |sample| leases.age(&mut periods, sample));
     tasks.spawn_boxed(fitness::monitor::run(Arc::clone(&node.leadership), sources, age_leases));
@@ -295,6 +300,7 @@ fn is_moving(config: &Config, members: Members, incarnations: Incarnations) -> H
 fn assemble(
     config: &Config,
     replica: &Arc<Replica>,
+    log: &Log,
     inbox: Inbox,
     peers: &Peers,
     initial_members: Vec<u64>,
@@ -305,7 +311,7 @@ fn assemble(
     let reads = Arc::new(Reads::new(replica(), peers(), leadership()));
     let request_bytes_max = config.limits.request_bytes_max as usize;
     let writes = Arc::new(Writes::new(replica(), peers(), leadership(), Arc::clone(&reads), request_bytes_max));
-    let leases = Leases::new(replica(), peers(), leadership(), Arc::clone(&reads), Arc::clone(&writes));
+    let leases = Leases::new(replica(), peers(), leadership(), Arc::clone(&reads), Arc::clone(&writes), log.clone());
     let node = Node {
         replica: replica(),
         inbox,

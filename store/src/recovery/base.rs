@@ -87,7 +87,8 @@ impl Base {
             return Err(io::Error::other("its revision, users and roles cannot be read"));
         }
         // Rows that are absent without a read error leave no trace of what they were.
-        let doubt = match check_consistency(&*copy.engine) {
+        let checked = Consistency::check(&*copy.engine.snapshot());
+        let doubt = match checked {
             Ok(()) if gaps.keys().all(|family| *family == Family::Members) => return Ok(copy),
             Err(problem) if gaps.is_empty() => Some(problem),
             _ => None,
@@ -257,21 +258,4 @@ fn copy_rows(state: &Damaged, family: Family, into: &dyn Engine) -> io::Result<V
     })?;
     into.write(batch).map_err(failed)?;
     Ok(gaps)
-}
-
-fn check_consistency(engine: &dyn Engine) -> Result<(), String> {
-    let (snapshot, mut records) = (engine.snapshot(), BTreeMap::new());
-    for name in Consistency::RECORDS {
-        records.extend(snapshot.get(Family::Meta, name).map_err(|error| error.to_string())?.map(|it| (name, it)));
-    }
-    let revision = mvcc::revision_of(&*snapshot).map_err(|error| error.to_string())?;
-    let mut check = Consistency::new(revision, |name| records.get(name).cloned(), true)?;
-    for family in Family::ALL {
-        let scanned = snapshot.scan(family, b"", None, Direction::Ascending, &mut |key, value| {
-            check.row(family, key, value);
-            ControlFlow::Continue(())
-        });
-        scanned.map_err(|error| error.to_string())?;
-    }
-    check.finish()
 }

@@ -6,11 +6,14 @@
 
 mod downgrade;
 
+use std::sync::Arc;
+
 use fairlead_proto::served::etcdserverpb as pb;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use pb::alarm_request::AlarmAction;
 use pb::maintenance_server::Maintenance;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
@@ -25,13 +28,14 @@ use crate::raft::MemberId;
 #[derive(Clone)]
 pub struct MaintenanceService {
     ctx: Context,
+    snapshot_streams: Arc<Semaphore>,
 }
 
 impl MaintenanceService {
     /// On `ctx`.
     #[must_use]
     pub fn new(ctx: Context) -> MaintenanceService {
-        MaintenanceService { ctx }
+        MaintenanceService { ctx, snapshot_streams: Arc::new(Semaphore::new(snapshot_stream::STREAMS_MAX)) }
     }
 
     /// The hash at `revision`, 0 for now, and the store's revision.
@@ -135,7 +139,13 @@ impl Maintenance for MaintenanceService {
     }
 
     async fn snapshot(&self, _: Request<pb::SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
-        Ok(Response::new(snapshot_stream::open(&self.ctx).await?.boxed()))
+        let permit = Arc::clone(&self.snapshot_streams).try_acquire_owned().map_err(|_| {
+            Status::resource_exhausted(format!(
+                "this member is sending {} snapshots already",
+                snapshot_stream::STREAMS_MAX
+            ))
+        })?;
+        Ok(Response::new(snapshot_stream::open(&self.ctx, permit).await?.boxed()))
     }
 
     async fn move_leader(

@@ -182,9 +182,13 @@ async fn a_snapshot_comes_in_blobs_that_count_down_and_ends_with_its_digest() {
     let state: Vec<u8> = blobs.iter().flat_map(|blob| blob.blob.to_vec()).collect();
     assert_eq!((digest.remaining_bytes, &digest.blob[..]), (0, &Sha256::digest(&state)[..]));
     assert!(blobs.iter().all(|blob| blob.version == "3.7.0"));
+    let permits = Arc::clone(&maintenance.snapshot_streams).acquire_many_owned(16).await;
+    let one_more = maintenance.snapshot(Request::new(pb::SnapshotRequest {})).await;
+    assert_eq!(one_more.err().map(|status| status.code()), Some(Code::ResourceExhausted));
+    drop(permits);
     single.damage_snapshots.store(true, Ordering::SeqCst);
-    let damaged: Result<Vec<_>, Status> = ask().await.try_collect().await;
-    assert_eq!(damaged.unwrap_err().code(), Code::DataLoss);
+    let damaged = maintenance.snapshot(Request::new(pb::SnapshotRequest {})).await;
+    assert_eq!(damaged.err().map(|status| status.code()), Some(Code::DataLoss));
 }
 
 #[tokio::test]

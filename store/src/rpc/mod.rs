@@ -60,7 +60,7 @@ pub use maintenance::MaintenanceService;
 pub use phases::{Phase, Phases};
 pub(crate) use server::kv_shortcut;
 pub use server::{routes, services};
-pub use snapshot_stream::Snapshots;
+pub use snapshot_stream::{Snapshots, StreamBackup};
 pub use watch::WatchService;
 
 /// The version that the services report: the contract's level.

@@ -1,29 +1,38 @@
-//! A snapshot file as a stream of blobs, and its digest as the last one.
+//! A backup as a stream of blobs, and its digest as the last one.
 //!
-//! Promises: what has been sent is hashed, and a file that does not end with the digest of what comes before is an error
-//! at the client, not a backup. One read of the file is in memory at a time. The file is gone when the stream is.
+//! One thread reads the state, and another hashes. A stream that fails has no digest, so it is no backup.
 //! Source: etcd `server/etcdserver/api/v3rpc/maintenance.go` (32 KiB blobs, `remaining_bytes` counting down to 0).
 
 use std::fs::File;
-use std::io::{self, Read, Seek};
+use std::io::{self, Read, Seek, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use fairlead_etcdfile::digest::{self, Hasher};
 use fairlead_proto::served::etcdserverpb as pb;
 use futures::{Stream, stream};
-use sha2::{Digest, Sha256};
-use tokio::time::Instant;
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tokio::time::{Instant, timeout};
 use tonic::Status;
 
 use super::Context;
 use crate::simulated;
 
-/// Bytes of a blob.
-const BLOB_BYTES: u64 = 32 * 1024;
+/// Backups that a member streams at once. Each has a thread, and up to 64 MiB to sort keys.
+pub(super) const STREAMS_MAX: usize = 16;
 
-/// Bytes read from the file at once.
-const READ_BYTES: u64 = 1024 * 1024;
+/// A client that takes nothing for this long loses its stream, which keeps compacted files on the disk.
+const STALL_MAX: Duration = Duration::from_secs(600);
+
+/// Bytes of a blob.
+const BLOB_BYTES: usize = 32 * 1024;
+
+/// Bytes that are hashed at once: a whole number of blobs.
+const CHUNK_BYTES: usize = 32 * BLOB_BYTES;
+
+/// Chunks that wait for each step.
+const CHUNKS_MAX: usize = 2;
 
 /// The longest time that writing the file takes in a simulation, where blocking work takes none by itself.
 const SIMULATED_WRITE_MS_MAX: u64 = 500;
@@ -55,84 +64,134 @@ pub trait Snapshots: Send + Sync + 'static {
             Ok(into)
         })
     }
+
+    /// Like [`Snapshots::begin_backup`], for a backup that is sent and not kept.
+    fn begin_stream(self: Arc<Self>) -> StreamBackup {
+        let create = self.begin_backup(None);
+        Box::new(move |announce, out| {
+            let mut file = create()?;
+            digest::verify(&mut file, &mut |_| {})
+                .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+            let bytes = file.stream_position()? - DIGEST_BYTES;
+            announce(bytes);
+            file.rewind()?;
+            io::copy(&mut file.take(bytes), out).map(drop)
+        })
+    }
+}
+
+/// Announces the size of a backup without its digest, and then writes those bytes. Blocks.
+pub type StreamBackup = Box<dyn FnOnce(&mut dyn FnMut(u64), &mut dyn Write) -> io::Result<()> + Send>;
+
+/// Cuts what is written into chunks.
+struct Chunks {
+    open: BytesMut,
+    full: mpsc::Sender<Bytes>,
+}
+
+impl Chunks {
+    fn close_chunk(&mut self) -> io::Result<()> {
+        let chunk = std::mem::take(&mut self.open).freeze();
+        simulated::send(&self.full, chunk).map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "the client is gone"))
+    }
+}
+
+impl Write for Chunks {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let room = CHUNK_BYTES - self.open.len();
+        let bytes = &bytes[..bytes.len().min(room)];
+        self.open.reserve(room);
+        self.open.extend_from_slice(bytes);
+        if self.open.len() == CHUNK_BYTES {
+            self.close_chunk()?;
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Begins a backup, and returns its stream once its size is known.
+pub(super) async fn open(
+    ctx: &Context,
+    permit: OwnedSemaphorePermit,
+) -> Result<impl Stream<Item = Result<pb::SnapshotResponse, Status>> + use<>, Status> {
+    let begun = Instant::now();
+    let write = ctx.snapshots.clone().begin_stream();
+    if simulated::here() {
+        tokio::time::sleep(Duration::from_millis(simulated::number() % SIMULATED_WRITE_MS_MAX)).await;
+    }
+    let ((announce, announced), (full, chunks)) = (oneshot::channel(), mpsc::channel(simulated::room(CHUNKS_MAX)));
+    let writer = fairlead_task::spawn(simulated::blocking(move || {
+        let (_permit, mut announce, mut out) = (permit, Some(announce), Chunks { open: BytesMut::new(), full });
+        write(&mut |bytes| _ = announce.take().map(|announce| announce.send(bytes)), &mut out)?;
+        out.close_chunk()
+    }));
+    let written = async { writer.await?? };
+    let Ok(bytes) = announced.await else {
+        return Err(failed(&written.await.err().unwrap_or_else(|| io::Error::other("it has no size"))));
+    };
+    tracing::info!(bytes = bytes + DIGEST_BYTES, "sending a snapshot to a client");
+    let (to_client, hashed) = mpsc::channel(CHUNKS_MAX);
+    let digest = fairlead_task::spawn(async move {
+        let digest = hash(chunks, to_client).await?;
+        written.await.map(|()| digest)
+    });
+    let sending = Sending { ctx: ctx.clone(), hashed, chunk: Bytes::new(), remaining: bytes, digest, begun };
+    Ok(stream::try_unfold(Some(sending), |sending| async move {
+        let Some(mut sending) = sending else { return Ok(None) };
+        Ok(Some(match sending.blob().await {
+            Some(response) => (response, Some(sending)),
+            None => (sending.finish().await.map_err(|error| failed(&error))?, None),
+        }))
+    }))
+}
+
+/// Passes the chunks on, and returns their digest.
+async fn hash(mut chunks: mpsc::Receiver<Bytes>, to_client: mpsc::Sender<Bytes>) -> io::Result<[u8; 32]> {
+    let mut hasher = Hasher::default();
+    while let Some(chunk) = chunks.recv().await {
+        if !matches!(timeout(STALL_MAX, to_client.send(chunk.clone())).await, Ok(Ok(()))) {
+            return Err(io::Error::other("the client has stopped reading"));
+        }
+        let update = move || {
+            hasher.update(&chunk);
+            hasher
+        };
+        hasher = simulated::blocking(update).await?;
+    }
+    Ok(hasher.finish())
 }
 
 struct Sending {
     ctx: Context,
-    file: Arc<File>,
-    /// Read from the file and not yet sent.
-    buffer: Bytes,
+    hashed: mpsc::Receiver<Bytes>,
+    /// What is left of the last chunk.
+    chunk: Bytes,
     /// Bytes before the digest that are still to be sent.
     remaining: u64,
-    digest: Sha256,
+    digest: tokio::task::JoinHandle<io::Result<[u8; 32]>>,
     begun: Instant,
-    done: bool,
-}
-
-/// Makes a file and streams it.
-pub(super) async fn open(
-    ctx: &Context,
-) -> Result<impl Stream<Item = Result<pb::SnapshotResponse, Status>> + use<>, Status> {
-    let begun = Instant::now();
-    let write = ctx.snapshots.clone().begin_backup(None);
-    if simulated::here() {
-        tokio::time::sleep(Duration::from_millis(simulated::number() % SIMULATED_WRITE_MS_MAX)).await;
-    }
-    let created = simulated::blocking(move || {
-        let file = write()?;
-        let size = file.metadata()?.len();
-        Ok((file, size))
-    });
-    let created: io::Result<_> = created.await.map_err(|_| Status::internal("creating the snapshot was aborted"))?;
-    let (file, size) = created.map_err(|error| failed(&error))?;
-    let remaining = size.checked_sub(DIGEST_BYTES).ok_or_else(|| Status::internal("the snapshot file is too short"))?;
-    tracing::info!(bytes = size, "sending a snapshot to a client");
-    let (file, buffer) = (Arc::new(file), Bytes::new());
-    let sending = Sending { ctx: ctx.clone(), file, buffer, remaining, digest: Sha256::new(), begun, done: false };
-    Ok(stream::try_unfold(sending, |mut sending| async move {
-        if sending.done {
-            return Ok(None);
-        }
-        let response = if sending.remaining > 0 { sending.blob().await? } else { sending.digest().await? };
-        Ok(Some((response, sending)))
-    }))
 }
 
 impl Sending {
-    async fn blob(&mut self) -> Result<pb::SnapshotResponse, Status> {
-        let blob = self.read(self.remaining.min(BLOB_BYTES)).await?;
-        self.digest.update(&blob);
-        self.remaining -= blob.len() as u64;
-        Ok(self.response(blob))
+    async fn blob(&mut self) -> Option<pb::SnapshotResponse> {
+        while self.chunk.is_empty() {
+            self.chunk = self.hashed.recv().await?;
+        }
+        let blob = self.chunk.split_to(self.chunk.len().min(BLOB_BYTES));
+        self.remaining = self.remaining.saturating_sub(blob.len() as u64);
+        Some(self.response(blob))
     }
 
-    async fn digest(&mut self) -> Result<pb::SnapshotResponse, Status> {
-        let stored = self.read(DIGEST_BYTES).await?;
-        if stored[..] != self.digest.finalize_reset()[..] {
-            return Err(Status::data_loss("the snapshot file changed while it was sent: take another one"));
-        }
-        self.done = true;
+    async fn finish(mut self) -> io::Result<pb::SnapshotResponse> {
+        let digest = (&mut self.digest).await??;
         let took = self.begun.elapsed();
         self.ctx.metrics.disk.backend_snapshot_duration_seconds.observe(took.as_secs_f64());
         tracing::info!(took_ms = took.as_millis() as u64, "sent the snapshot");
-        Ok(self.response(stored))
-    }
-
-    async fn read(&mut self, bytes: u64) -> Result<Bytes, Status> {
-        let bytes = usize::try_from(bytes).expect("a blob is small");
-        if self.buffer.len() < bytes {
-            let (file, mut buffer) = (Arc::clone(&self.file), self.buffer.to_vec());
-            let read = simulated::blocking(move || {
-                buffer.reserve(READ_BYTES as usize);
-                (&*file).take(READ_BYTES).read_to_end(&mut buffer).map(|_| buffer)
-            });
-            let read = read.await.map_err(|_| Status::internal("reading the snapshot was aborted"))?;
-            self.buffer = read.map_err(|error| failed(&error))?.into();
-        }
-        if self.buffer.len() < bytes {
-            return Err(failed(&io::ErrorKind::UnexpectedEof.into()));
-        }
-        Ok(self.buffer.split_to(bytes))
+        Ok(self.response(Bytes::copy_from_slice(&digest)))
     }
 
     fn response(&self, blob: Bytes) -> pb::SnapshotResponse {
@@ -147,5 +206,6 @@ impl Sending {
 
 fn failed(error: &io::Error) -> Status {
     tracing::warn!(%error, "failed to send a snapshot to a client");
-    Status::internal(format!("the snapshot failed: {error}"))
+    let message = format!("the snapshot failed: {error}");
+    if error.kind() == io::ErrorKind::InvalidData { Status::data_loss(message) } else { Status::internal(message) }
 }

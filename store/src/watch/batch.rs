@@ -7,11 +7,14 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use fairlead_proto::encoded;
-use tokio::sync::OnceCell;
+use tokio::sync::{Mutex, OnceCell};
 
 use super::event::{Event, Kind, RevisionEvents};
 use super::source::{Source, SourceError};
 use crate::simulated;
+
+/// More events than this are not worked on in the runtime, where that would delay heartbeats.
+pub(crate) const INLINE_EVENTS_MAX: usize = 4096;
 
 /// One committed event.
 #[derive(Debug)]
@@ -69,6 +72,8 @@ pub(super) struct Batch {
     pub(super) bytes: usize,
     /// Set once every cell has its form with `prev_kv`.
     previous_read: OnceCell<()>,
+    /// Its watchers take turns with a large one, so that their responses do not occupy the runtime all at once.
+    turn: Mutex<()>,
 }
 
 impl Batch {
@@ -114,7 +119,12 @@ impl Batch {
             read.unwrap_or_else(|error| Err(SourceError::Failed(format!("reading previous values: {error}"))))
         };
         self.previous_read.get_or_try_init(read).await?;
-        let whole = |(revision, cell): &(i64, Arc<Cell>)| cell.with_previous(*revision, &**source).map(encoded::Event);
+        self.with_previous(from, &**source)
+    }
+
+    /// Blocks, unless the previous values have been read.
+    fn with_previous(&self, from: usize, source: &dyn Source) -> Result<Vec<encoded::Event>, SourceError> {
+        let whole = |(revision, cell): &(i64, Arc<Cell>)| cell.with_previous(*revision, source).map(encoded::Event);
         self.cells[from..].iter().map(whole).collect()
     }
 }
@@ -158,7 +168,14 @@ impl Delivery {
     /// # Errors
     /// [`SourceError::Failed`].
     pub async fn events(&self, source: &Arc<dyn Source>) -> Result<Vec<encoded::Event>, SourceError> {
-        if self.previous {
+        if self.batch.cells.len() - self.from > INLINE_EVENTS_MAX {
+            let _turn = self.batch.turn.lock().await;
+            let (Delivery { batch, from, previous, .. }, source) = (self.clone(), Arc::clone(source));
+            let encode = move || if previous { batch.with_previous(from, &*source) } else { Ok(batch.encoded(from)) };
+            simulated::blocking(encode)
+                .await
+                .map_err(|error| SourceError::Failed(format!("encoding events: {error}")))?
+        } else if self.previous {
             self.batch.encoded_with_previous(self.from, source).await
         } else {
             Ok(self.batch.encoded(self.from))

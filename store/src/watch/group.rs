@@ -103,7 +103,17 @@ impl Groups {
         state.watchers.insert(id);
         let pipe = Arc::clone(&state.pipe);
         let place = Place::Victim { refused: None };
-        let watcher = Watcher { id, stream, watch_id, spec: Arc::new(spec), next, quiet: true, pipe, place };
+        let watcher = Watcher {
+            id,
+            stream,
+            watch_id,
+            spec: Arc::new(spec),
+            next,
+            quiet: true,
+            has_been_read_for: false,
+            pipe,
+            place,
+        };
         self.watchers.insert(id, watcher);
         if next < compact_revision {
             self.end_compacted(id, compact_revision)
@@ -188,10 +198,10 @@ impl Groups {
             let end = from.saturating_add_unsigned(self.config.catchup_revisions_max as u64);
             let mut pass = Pass::new(from, &self.config);
             // Those that start lower are not served by this read, and get their own turn.
-            for (next, id) in
+            for (_, id) in
                 self.unsynced.range((from, front)..(end, WatcherId(0))).take(self.config.catchup_watchers_max)
             {
-                pass.add(*id, *next, &self.watchers[id].spec);
+                pass.add(&self.watchers[id]);
             }
             return Some(pass);
         }
@@ -201,7 +211,7 @@ impl Groups {
     pub(super) fn finish(&mut self, read: Read) {
         match read {
             Read::Compacted { compact_revision } => self.end_all_compacted(compact_revision),
-            Read::Events { through, found } => found.into_iter().for_each(|found| self.caught_up(found, through)),
+            Read::Events { found } => found.into_iter().for_each(|found| self.caught_up(found)),
         }
     }
 
@@ -302,7 +312,7 @@ impl Groups {
                 }
             }
         }
-        let watcher = &self.watchers[&id];
+        watcher.has_been_read_for = false;
         self.synced.insert(&watcher.spec.range, watcher.spec.filters, id);
         self.place(id, Place::Synced);
     }
@@ -325,13 +335,15 @@ impl Groups {
         self.turns.remove(&turn);
     }
 
-    /// One watcher of a pass that has read up to `through`. It may have been cancelled meanwhile.
-    fn caught_up(&mut self, found: Found, through: i64) {
+    /// One watcher of a pass. It may have been cancelled meanwhile.
+    fn caught_up(&mut self, found: Found) {
+        let through = found.through;
         let Some(watcher) = self.watchers.get(&found.id) else { return };
         // A pass is the only one at a time, and only a pass moves an unsynced watcher on.
         assert!(matches!(watcher.place, Place::Unsynced { .. }) && watcher.next == found.next, "one pass at a time");
         self.leave_unsynced(found.id);
         let watcher = self.watchers.get_mut(&found.id).expect("just seen");
+        watcher.has_been_read_for = true;
         let delivered = found.batch.is_none_or(|batch| watcher.deliver(&batch, through).is_ok());
         if delivered {
             watcher.next = watcher.next.max(through + 1);

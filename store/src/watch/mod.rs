@@ -20,6 +20,7 @@ mod stats;
 mod stream;
 mod watcher;
 
+pub(crate) use batch::INLINE_EVENTS_MAX;
 pub use batch::{Delivery, Output};
 pub use config::{Config, ConfigError, PROGRESS_INTERVAL_MIN};
 pub use event::{Event, Kind, RevisionEvents};

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 
 use super::event::RevisionEvents;
+use super::range::KeyRange;
 
 /// Why history could not be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -31,6 +32,21 @@ pub trait Source: Send + Sync + 'static {
     /// # Errors
     /// [`SourceError::Compacted`] if `from` is below the compact revision (at it is allowed); [`SourceError::Failed`].
     fn events(&self, from: i64, revisions_max: usize, bytes_max: usize) -> Result<Vec<RevisionEvents>, SourceError>;
+
+    /// The newest revision, and all events of `range` from `from` up to it, if a look at no more than `keys_max` keys finds them
+    /// and they fit `bytes_max`. Otherwise `None`: they have to be read with [`Source::events`].
+    ///
+    /// # Errors
+    /// [`SourceError::Failed`].
+    fn search(
+        &self,
+        _range: &KeyRange,
+        _from: i64,
+        _keys_max: usize,
+        _bytes_max: usize,
+    ) -> Result<Option<(i64, Vec<RevisionEvents>)>, SourceError> {
+        Ok(None)
+    }
 
     /// The encoded `KeyValue` of `key` as changed at `previous` (main, sub); `None` where it is compacted away.
     ///

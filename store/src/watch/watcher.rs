@@ -46,6 +46,8 @@ pub(super) struct Watcher {
     pub(super) next: i64,
     /// Got no event since the last progress tick.
     pub(super) quiet: bool,
+    /// A pass has read for it since it was last synced.
+    pub(super) has_been_read_for: bool,
     pub(super) pipe: Arc<Pipe>,
     pub(super) place: Place,
 }

@@ -38,6 +38,13 @@ pub(super) fn check_running(db: &DB) -> Result<(), rocksdb::Error> {
     db.write_opt(WriteBatch::default(), &no_log)
 }
 
+/// RocksDB stops writes at three full memtables, and slows them at 20 files in level 0.
+pub(super) fn is_backlogged(db: &DB, family: Family) -> bool {
+    let count = |name| db.property_int_value_cf(handle(db, family), name).ok().flatten().unwrap_or(0);
+    let level_0 = properties::num_files_at_level(0);
+    (count(properties::NUM_IMMUTABLE_MEM_TABLE) >= 2 || count(&*level_0) >= 16) && check_running(db).is_ok()
+}
+
 pub(super) fn flush(db: &DB) -> Result<(), rocksdb::Error> {
     let mut waiting = FlushOptions::default();
     waiting.set_wait(true);

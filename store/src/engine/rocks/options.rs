@@ -2,6 +2,7 @@
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DataBlockIndexType, LogLevel, Options,
+    ReadOptions,
 };
 
 use super::garbage::{CHURNING, WASTE_MAX};
@@ -31,6 +32,16 @@ const SHORT_LIVED: [Family; 3] = [Family::Graves, Family::Leases, Family::LeaseK
 /// How old a file of the others must be before RocksDB may rewrite it only because a snapshot was released, seconds. At once, its
 /// default, every file of `history` was written a second time, for nothing: rows there go by whole files or by ranges.
 const BOTTOMMOST_REWRITE_DELAY_SECONDS: u32 = 3_600;
+
+/// What a bulk scan reads at once. It reads that much in each file of level 0, also if it ends before the file begins.
+const READ_AHEAD_BYTES: usize = 64 << 10;
+
+pub(super) fn bulk_options() -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.fill_cache(false);
+    options.set_readahead_size(READ_AHEAD_BYTES);
+    options
+}
 
 pub(super) fn database_options(config: &Config) -> Options {
     let mut options = Options::default();

@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rocksdb::{Cache, ColumnFamilyDescriptor, DB, ReadOptions, WriteOptions};
+use rocksdb::{Cache, ColumnFamilyDescriptor, DB, WriteOptions, properties};
 
+use super::options::bulk_options;
 use super::{Config, Folder, RocksEngine, database_options, error, family_options};
 use crate::engine::holds::Holds;
 use crate::engine::{Error, Family};
@@ -54,17 +55,31 @@ impl RocksEngine {
                 continue;
             }
             (all_bytes, all_rows) = (all_bytes + bytes, all_rows + rows);
-            let mut options = ReadOptions::default();
-            options.fill_cache(false);
-            #[expect(deprecated, reason = "a compaction also reads the blocks that a range deletion covers")]
-            options.set_ignore_range_deletions(true);
-            let mut cursor = self.db.raw_iterator_cf_opt(self.family(family), options);
-            cursor.seek_to_first();
-            while cursor.valid() {
-                cursor.next();
-            }
-            cursor.status().map_err(|e| error("verification", e))?;
+            self.verify_family(family)?;
         }
         Ok(())
+    }
+
+    /// Verifies the data blocks that a scan of all rows might not read, because a range deletion covers them.
+    pub(crate) fn verify_deleted_ranges(&self) -> Result<(), Error> {
+        for family in Family::ALL {
+            let tables = self.db.property_value_cf(self.family(family), properties::AGGREGATED_TABLE_PROPERTIES);
+            if !tables.map_err(|e| error("verification", e))?.is_some_and(|it| it.contains("# range deletions=0;")) {
+                self.verify_family(family)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn verify_family(&self, family: Family) -> Result<(), Error> {
+        let mut options = bulk_options();
+        #[expect(deprecated, reason = "a compaction also reads the blocks that a range deletion covers")]
+        options.set_ignore_range_deletions(true);
+        let mut cursor = self.db.raw_iterator_cf_opt(self.family(family), options);
+        cursor.seek_to_first();
+        while cursor.valid() {
+            cursor.next();
+        }
+        cursor.status().map_err(|e| error("verification", e))
     }
 }

@@ -1,16 +1,21 @@
 //! Leadership as leases need it: the term that this member leads, a proof of it, and the requests behind that proof.
 
+mod unapplied;
+
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::BytesMut;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
+use self::unapplied::Unapplied;
 use crate::apply::{Applied, Command, Proposal, encode_header};
 use crate::lease;
 use crate::lease::ageing::{Periods, Service};
+use crate::log::Log;
 use crate::member::version;
 use crate::planted::{self, NamedBug};
 use crate::raft::base::consensus::{LeaseTime, Unserved};
@@ -40,6 +45,9 @@ pub(crate) struct Leases {
     waiting_renewals: Arc<()>,
     /// Since when this member leads without having applied an entry of its term.
     first_entry_awaited: Mutex<Option<Instant>>,
+    unapplied: Unapplied,
+    /// The number of applied entries when a renewal last gave up waiting for more.
+    stalled_at: AtomicU64,
 }
 
 #[tonic::async_trait]
@@ -77,6 +85,7 @@ impl Leases {
         leadership: Arc<Leadership>,
         reads: Arc<Reads>,
         writes: Arc<Writes>,
+        log: Log,
     ) -> Self {
         Self {
             replica,
@@ -86,18 +95,21 @@ impl Leases {
             writes,
             waiting_renewals: Arc::default(),
             first_entry_awaited: Mutex::default(),
+            unapplied: Unapplied::new(log),
+            stalled_at: AtomicU64::new(0),
         }
     }
 
     /// Takes in a sample of this member's fitness.
-    pub(super) fn age(&self, periods: &mut Periods, Sample { problem, paused_at, valid_for }: Sample) {
+    pub(super) fn age(&self, periods: &mut Periods, sample: Sample) {
+        let Sample { problem, is_apply_waiting, paused_at, valid_for } = sample;
         if let Some(last) = paused_at {
             periods.paused(last);
         }
         let me = self.replica.me;
         // Such a renewal also holds up the later ones of its stream. Leases do not restart for it: a slow disk would keep them for ever.
         let is_blocked = problem == Some(Problem::Sync) && Arc::strong_count(&self.waiting_renewals) > 1;
-        let is_stuck = self.is_stuck_before_first_entry();
+        let is_stuck = self.is_stuck_before_first_entry() || is_apply_waiting;
         let service = match self.leadership.live_leader() {
             Some(leader) if leader != me => Service::Elsewhere(leader),
             Some(_) if self.leadership.leads() && !is_stuck && problem < Some(Problem::Apply) => {
@@ -168,10 +180,30 @@ impl Leases {
                 }
             }
         };
-        tokio::time::timeout(self.replica.timing.budget, ask).await.map_err(|_| match self.leadership.live_leader() {
+        timeout(self.replica.timing.budget, ask).await.map_err(|_| match self.leadership.live_leader() {
             None => Unserved::NoLeader,
             Some(_) => self.leadership.timed_out(before),
         })
+    }
+
+    /// Proves that this member leads now, and has applied all that is committed and concerns the lease `id`.
+    async fn barrier_for(&self, id: i64) -> bool {
+        let Some((end, term)) = self.reads.prove_lead().await else { return false };
+        let applied_within = async |time| matches!(timeout(time, self.replica.wait_applied(end)).await, Ok(Ok(())));
+        let was_stalled = self.stalled_at.load(Ordering::Relaxed) == self.replica.applied();
+        let is_current = (!was_stalled && applied_within(self.replica.timing.heartbeat).await)
+            || self.may_overtake_apply(id, end, term).await
+            || applied_within(self.replica.timing.election).await;
+        is_current && self.reads.still_leads(term)
+    }
+
+    async fn may_overtake_apply(&self, id: i64, end: u64, term: u64) -> bool {
+        let is_own_term =
+            self.replica.raft.metrics().borrow_watched().last_applied.is_some_and(|it| term_of(&it) == term);
+        let applied = self.replica.applied();
+        self.stalled_at.store(applied, Ordering::Relaxed);
+        let exists = self.replica.tables.lessor.lock().expect("no holder panics").exists(id);
+        is_own_term && exists && self.unapplied.spare(id, applied..end).await
     }
 
     /// Renews a lease, where this member proves that it leads. `Some(None)`: no such lease, or its end is applied.
@@ -180,7 +212,7 @@ impl Leases {
         if self.leadership.leads() && !planted::is(NamedBug::LeasesAgeUnserved) {
             self.replica.tables.lessor.lock().expect("no holder panics").renew(id, Instant::now());
         }
-        if !self.reads.lead_barrier().await || self.is_fenced() {
+        if !self.barrier_for(id).await || self.is_fenced() {
             return None;
         }
         let renewed = self.replica.tables.lessor.lock().expect("no holder panics").renew(id, Instant::now());

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use fairlead_proto::peer::failover_client::FailoverClient;
 use fairlead_proto::peer::reads_client::ReadsClient;
-use fairlead_proto::peer::{Frame, forward_client::ForwardClient, raft_client::RaftClient, snapshot_client};
+use fairlead_proto::peer::{Frame, forward_client::ForwardClient, raft_client::RaftClient};
 use futures::{Stream, StreamExt};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, stream_append_sequential};
@@ -273,7 +273,7 @@ impl Peers {
         let raft = RaftClient::new(self.greet_with_lineage(target, &channels.raft));
         let raft = raft.max_decoding_message_size(self.message_bytes_max);
         let raft = raft.max_encoding_message_size(self.message_bytes_max);
-        let snapshot = snapshot_client::SnapshotClient::new(self.greet_with_lineage(target, &channels.snapshot));
+        let snapshot = snapshot::Clients::new(|| self.greet_with_lineage(target, &channels.snapshot));
         Client { target, unary, raft, snapshot, contact: self.contacts.to(target) }
     }
 }
@@ -321,7 +321,7 @@ pub(super) struct Client {
     /// Heartbeats ask one thing at a time: a stream per heartbeat would be opened and closed each time.
     unary: bool,
     pub(super) raft: RaftClient<Greeted>,
-    snapshot: snapshot_client::SnapshotClient<Greeted>,
+    snapshot: snapshot::Clients,
     contact: Arc<Contact>,
 }
 
@@ -448,8 +448,10 @@ impl RaftNetworkV2<TypeConfig> for Network {
             closed = &mut cancel => return Err(StreamingError::Closed(closed)),
             ready = snapshot::wait_for_receiver(&self.peers, self.client.target, self.timing.sync_deadline()) => ready?,
         }
+        let applied_min = snapshot.meta.last_log_id.map_or(0, |id| id.index() + 1);
         let response =
-            snapshot::send(&mut self.client.snapshot, self.client.target, vote, &self.exporter, cancel).await?;
+            snapshot::send(&mut self.client.snapshot, self.client.target, (vote, applied_min), &self.exporter, cancel)
+                .await?;
         self.catch_up.installed(&transfer);
         Ok(response)
     }

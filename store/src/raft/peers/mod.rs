@@ -9,6 +9,7 @@ mod append;
 pub(super) mod callback;
 mod client;
 pub(super) mod contact;
+mod files;
 pub(super) mod forward;
 mod heartbeat;
 pub(super) mod hello;

@@ -1,4 +1,4 @@
-//! Snapshots between members: rows straight from the engine into a stream, and from the stream into a staged state.
+//! Snapshots between members: as `files` if both sides can, and otherwise as rows straight from the engine into a stream.
 //!
 //! ```text
 //! frame 1   vote          frames 2…   pieces of a snapshot file (`snapshot_file`), as they are written
@@ -8,9 +8,11 @@
 
 use std::future::Future;
 use std::io::{self, Write};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use fairlead_proto::peer::state_files_client::StateFilesClient;
 use fairlead_proto::peer::{Frame, snapshot_client::SnapshotClient};
 use openraft::errors::{ReplicationClosed, StreamingError, Unreachable};
 use openraft::raft::SnapshotResponse;
@@ -18,6 +20,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::client::{Greeted, Peers};
+use super::files;
 use crate::raft::base::types::{TypeConfig, Vote};
 use crate::raft::base::wire;
 use crate::raft::storage::snapshot::Exporter;
@@ -26,9 +29,9 @@ use crate::simulated;
 /// Bytes of one piece.
 const SNAPSHOT_CHUNK_BYTES: usize = 256 * 1024;
 /// Pieces written but not yet sent.
-const SNAPSHOT_CHUNKS_MAX: usize = 4;
+pub(crate) const SNAPSHOT_CHUNKS_MAX: usize = 4;
 /// The longest time without a piece taken by the transport, and the longest wait for the install to be confirmed.
-const SNAPSHOT_STALL_MAX: Duration = Duration::from_secs(60);
+pub(crate) const SNAPSHOT_STALL_MAX: Duration = Duration::from_secs(60);
 
 /// A peer with little space is asked so many times before a snapshot is tried anyway: it may be small enough.
 const SPACE_CHECKS_MAX: usize = 60;
@@ -50,27 +53,39 @@ pub(super) async fn wait_for_receiver(
     Ok(())
 }
 
-/// Sends the state as of now to a peer, and waits until it is installed there.
+/// Both forms use the same channel.
+pub(super) struct Clients {
+    files: StateFilesClient<Greeted>,
+    rows: SnapshotClient<Greeted>,
+}
+
+impl Clients {
+    pub(super) fn new(channel: impl Fn() -> Greeted) -> Self {
+        Self { files: StateFilesClient::new(channel()), rows: SnapshotClient::new(channel()) }
+    }
+}
+
+/// Sends the state as of now, which has applied at least `applied_min` entries, and waits until the peer has installed it.
 pub(super) async fn send(
-    client: &mut SnapshotClient<Greeted>,
+    clients: &mut Clients,
     target: u64,
-    vote: Vote,
+    (vote, applied_min): (Vote, u64),
     exporter: &Exporter,
     cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
 ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
     tracing::info!(target: "raft", peer = %format_args!("{target:x}"), "sending a snapshot");
-    let (frames, outgoing) = mpsc::channel(simulated::room(SNAPSHOT_CHUNKS_MAX));
-    let exporter = exporter.clone();
     let network = exporter.metrics().network.clone();
     let label = format!("{target:x}");
     network.snapshot_send_inflights_total.with_label_values(&[&label]).inc();
     let started = std::time::Instant::now();
-    let writer = fairlead_task::spawn(simulated::blocking(move || write(&exporter, &vote, frames)));
     let install = async {
-        let reply = client.install(ReceiverStream::new(outgoing)).await.map_err(|status| failed(status.message()))?;
-        let vote = wire::decode_vote(reply.into_inner().body).map_err(failed)?;
-        writer.await.map_err(failed)?.map_err(failed)?.map_err(failed)?;
-        Ok(SnapshotResponse::new(vote))
+        if exporter.state.engine().has_files() {
+            let sent = files::send(&mut clients.files, &label, &vote, applied_min, Arc::clone(&exporter.state)).await;
+            if let Some(vote) = sent.map_err(failed)? {
+                return Ok(SnapshotResponse::new(vote));
+            }
+        }
+        send_rows(&mut clients.rows, vote, exporter.clone()).await.map(SnapshotResponse::new)
     };
     let result = tokio::select! {
         biased;
@@ -90,6 +105,19 @@ pub(super) async fn send(
         }
     }
     result
+}
+
+async fn send_rows(
+    client: &mut SnapshotClient<Greeted>,
+    vote: Vote,
+    exporter: Exporter,
+) -> Result<Vote, StreamingError<TypeConfig>> {
+    let (frames, outgoing) = mpsc::channel(simulated::room(SNAPSHOT_CHUNKS_MAX));
+    let writer = fairlead_task::spawn(simulated::blocking(move || write(&exporter, &vote, frames)));
+    let reply = client.install(ReceiverStream::new(outgoing)).await.map_err(|status| failed(status.message()))?;
+    let vote = wire::decode_vote(reply.into_inner().body).map_err(failed)?;
+    writer.await.map_err(failed)?.map_err(failed)?.map_err(failed)?;
+    Ok(vote)
 }
 
 fn failed(reason: impl ToString) -> StreamingError<TypeConfig> {

@@ -104,13 +104,22 @@ impl Reads {
 
     /// Proof that this member leads now and has applied everything acknowledged before.
     pub(super) async fn lead_barrier(&self) -> bool {
-        if !self.leadership.leads() {
-            return false;
-        }
-        let round = tokio::time::timeout(self.replica.timing.election, self.read_round()).await;
-        let Ok(Some(Proof { index, led: Some(term) })) = round else { return false };
+        let Some((index, term)) = self.prove_lead().await else { return false };
         let applied = tokio::time::timeout(self.replica.timing.election, self.replica.wait_applied(index)).await;
-        matches!(applied, Ok(Ok(()))) && self.replica.observed.position().term == term && self.leadership.leads()
+        matches!(applied, Ok(Ok(()))) && self.still_leads(term)
+    }
+
+    /// Proof that this member leads now: the number of entries that include everything acknowledged before, and the term.
+    pub(super) async fn prove_lead(&self) -> Option<(u64, u64)> {
+        if !self.leadership.leads() {
+            return None;
+        }
+        let Proof { index, led } = timeout(self.replica.timing.election, self.read_round()).await.ok()??;
+        Some((index, led?))
+    }
+
+    pub(super) fn still_leads(&self, term: u64) -> bool {
+        self.replica.observed.position().term == term && self.leadership.leads()
     }
 
     pub(super) async fn barrier(&self) -> Result<(), Unserved> {

@@ -9,6 +9,7 @@ use fairlead_proto::peer::forward_server::{Forward, ForwardServer};
 use fairlead_proto::peer::raft_server::{self, RaftServer};
 use fairlead_proto::peer::reads_server::{Reads, ReadsServer};
 use fairlead_proto::peer::snapshot_server::{Snapshot, SnapshotServer};
+use fairlead_proto::peer::state_files_server::StateFilesServer;
 use fairlead_proto::peer::{
     Frame, LeaseRemainingReply, LeaseRemainingRequest, ProbeReply, ProbeRequest, ProposeReply, ProposeRequest,
     ReadIndexReply, ReadIndexRequest, ReadReply, ReadRequest, RenewLeaseReply, RenewLeaseRequest,
@@ -49,6 +50,7 @@ pub(crate) fn services(node: Arc<Node>, message_bytes_max: usize) -> tonic::serv
     let snapshots = SnapshotServer::new(service.clone()).max_decoding_message_size(message_bytes_max);
     tonic::service::Routes::new(for_members(&node, raft))
         .add_service(for_members(&node, snapshots))
+        .add_service(for_members(&node, StateFilesServer::new(service.clone())))
         .add_service(for_members(&node, ReadsServer::new(service)))
         .add_service(for_members(&node, forward))
         .add_service(for_members(&node, failover))
@@ -59,7 +61,7 @@ fn for_members<S>(node: &Arc<Node>, service: S) -> Admitting<Serving<S>> {
 }
 
 /// The member that was admitted with this request.
-fn caller<T>(request: &Request<T>) -> Result<u64, Status> {
+pub(super) fn caller<T>(request: &Request<T>) -> Result<u64, Status> {
     request.extensions().get().map(|Caller(id)| *id).ok_or_else(|| Status::internal("the call was not admitted"))
 }
 

@@ -8,6 +8,7 @@ pub(super) mod answers;
 pub(super) mod archiving;
 pub(super) mod catch_up;
 pub(super) mod divergence;
+pub(super) mod files;
 pub(super) mod force;
 pub(super) mod lineage;
 pub(super) mod log_store;

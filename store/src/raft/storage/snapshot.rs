@@ -22,7 +22,7 @@ use crate::metrics::{Disk, Metrics};
 use crate::migration;
 use crate::raft::base::types::{SnapshotMeta, TypeConfig, log_id, term_of};
 use crate::raft::base::wire;
-use crate::rpc::Snapshots;
+use crate::rpc::{Snapshots, StreamBackup};
 use crate::simulated;
 use crate::snapshot_file::{self, AppliedId, Header};
 
@@ -113,6 +113,21 @@ impl Snapshots for Exporter {
                 None => migration::export(&*self.state.engine().snapshot(), &mut file)?,
             }
             Ok(file)
+        })
+    }
+
+    fn begin_stream(self: Arc<Self>) -> StreamBackup {
+        let shared = self.state.engine().shared_snapshot();
+        Box::new(move |announce, out| {
+            let mut stream = |state: &dyn engine::Snapshot| {
+                let export = migration::StreamedExport::of(state)?;
+                announce(export.bytes());
+                export.write(out)
+            };
+            match shared {
+                Some(snapshot) => stream(&*snapshot),
+                None => stream(&*self.state.engine().snapshot()),
+            }
         })
     }
 }

@@ -118,6 +118,22 @@ fn export_is_complete_beside_a_compaction_a_defragmentation_and_an_install() {
     }
 }
 
+#[test]
+fn a_streamed_backup_equals_the_file() {
+    let mut member = Member::new(crate::rocks_engine());
+    for is_compacted in [false, true] {
+        member.put(7);
+        if is_compacted {
+            member.compact();
+            member.put(1);
+        }
+        let (mut file, mut streamed, mut announced) = (Vec::new(), Vec::new(), 0);
+        Arc::clone(&member.exporter).begin_backup(None)().unwrap().read_to_end(&mut file).unwrap();
+        Arc::clone(&member.exporter).begin_stream()(&mut |bytes| announced = bytes, &mut streamed).unwrap();
+        assert!(streamed == file[..file.len() - 32] && announced == streamed.len() as u64);
+    }
+}
+
 #[cfg(feature = "planted")]
 #[test]
 fn planted_backup_without_hold_loses_history() {

@@ -3,6 +3,8 @@
 //! ```text
 //! state/CURRENT          the name of the generation in use, replaced atomically
 //! state/gen-0000000001/  an engine's folder
+//! state/incoming/        files of a snapshot that is being received, or whose transfer may resume
+//! state/outgoing-*/      links to the files of a snapshot that is being sent; removed at start
 //! ```
 //! A snapshot is installed into a generation of its own, which becomes current by one rename: before it the old state is
 //! whole, after it the new one. Generations that are not current are removed at start.
@@ -13,6 +15,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 
 use crate::engine::{self, Engine};
+
+const OUTGOING_PREFIX: &str = "outgoing-";
 
 /// Opens an engine in a folder. Seam: a simulation opens one in memory.
 pub type OpenEngine = Arc<dyn Fn(&Path) -> Result<Arc<dyn Engine>, engine::Error> + Send + Sync>;
@@ -84,6 +88,11 @@ impl StateDir {
         // A killed process may have replaced CURRENT without the sync, so it is made durable before the others go.
         dir.write_current(number)?;
         others.iter().try_for_each(|path| fs::remove_dir_all(path).map_err(io("remove", path)))?;
+        for entry in fs::read_dir(root).map_err(io("list", root))?.flatten() {
+            if entry.file_name().to_string_lossy().starts_with(OUTGOING_PREFIX) {
+                StateDir::remove_leftover(&entry.path());
+            }
+        }
         Ok(dir)
     }
 
@@ -97,6 +106,35 @@ impl StateDir {
         let number = self.fresh_number()?;
         let engine = (self.open)(&self.root.join(name(number)))?;
         Ok(Generation { number, engine, published: false })
+    }
+
+    /// Where the files of a snapshot are received. It need not exist.
+    pub(crate) fn incoming(&self) -> PathBuf {
+        self.root.join("incoming")
+    }
+
+    /// Makes a generation of the database in [`StateDir::incoming`]. Blocks.
+    pub(crate) fn adopt_incoming(&self) -> Result<Generation, Error> {
+        let (number, incoming) = (self.fresh_number()?, self.incoming());
+        let path = self.root.join(name(number));
+        // The rename must be durable before CURRENT names its result.
+        let renamed = fs::rename(&incoming, &path).and_then(|()| File::open(&self.root)?.sync_all());
+        let renamed = renamed.map_err(|source| Error::Io { operation: "rename", path: incoming, source });
+        let engine =
+            renamed.and_then(|()| Ok((self.open)(&path)?)).inspect_err(|_| StateDir::remove_leftover(&path))?;
+        Ok(Generation { number, engine, published: false })
+    }
+
+    /// An empty directory on the state's device.
+    pub(crate) fn outgoing(&self) -> io::Result<tempfile::TempDir> {
+        tempfile::Builder::new().prefix(OUTGOING_PREFIX).tempdir_in(&self.root)
+    }
+
+    /// Removes a directory that a transfer may have left. If that fails, it only takes space. Blocks.
+    pub(crate) fn remove_leftover(path: &Path) {
+        if let Some(error) = fs::remove_dir_all(path).err().filter(|error| error.kind() != io::ErrorKind::NotFound) {
+            tracing::warn!(target: "raft", path = %path.display(), %error, "failed to remove the files of a snapshot");
+        }
     }
 
     /// Makes `generation` current, durably; the old one goes when its last reader does.

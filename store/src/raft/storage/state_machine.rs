@@ -20,11 +20,11 @@ use super::lineage::Lineage;
 use super::snapshot::{Builder, SnapshotData};
 use super::state_dir::StateDir;
 use crate::apply::{self, Applier, meta};
-use crate::engine::Family;
+use crate::engine::{Engine, Family};
 use crate::metrics::Metrics;
 use crate::raft::base::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig, log_id, term_of};
 use crate::raft::base::wire;
-use crate::watch::{Hub, RevisionEvents};
+use crate::watch::{Hub, INLINE_EVENTS_MAX, RevisionEvents};
 use crate::{member, simulated};
 
 type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotData>;
@@ -124,7 +124,7 @@ impl StateMachine {
         answers: Arc<Answers>,
         metrics: Metrics,
     ) -> io::Result<(Self, watch::Receiver<u64>)> {
-        let (last_applied, membership) = read_state(&state)?;
+        let (last_applied, membership) = read_state(&*state.engine())?;
         let (applied, follow) = watch::channel(last_applied.map_or(0, |id| id.index() + 1));
         let built = last_applied.map(|id| SnapshotMeta { last_log_id: Some(id), last_membership: membership.clone() });
         let built = Arc::new(Mutex::new(built));
@@ -180,7 +180,10 @@ impl StateMachine {
         let lineage = self.extend_lineage(&entries)?;
         let Written { answers, events, membership } =
             self.with_writer(move |writer| writer.write(entries, last, lineage, begun).map_err(fatal)).await?;
-        if !events.is_empty() {
+        if events.iter().map(|revision| revision.events.len()).sum::<usize>() > INLINE_EVENTS_MAX {
+            let hub = self.hub.clone();
+            simulated::blocking(move || hub.publish(events)).await.map_err(io::Error::other)?;
+        } else if !events.is_empty() {
             self.hub.publish(events);
         }
         if let Some(membership) = membership {
@@ -205,8 +208,7 @@ impl StateMachine {
 }
 
 /// Applied id and membership in the engine.
-fn read_state(state: &StateDir) -> io::Result<(Option<LogId>, StoredMembership)> {
-    let engine = state.engine();
+pub(super) fn read_state(engine: &dyn Engine) -> io::Result<(Option<LogId>, StoredMembership)> {
     let snapshot = engine.snapshot();
     let applied = meta::applied(&*snapshot).map_err(io::Error::other)?.map(|(term, index)| log_id(term, index));
     let membership = meta::membership(&*snapshot).map_err(io::Error::other)?;
@@ -216,7 +218,7 @@ fn read_state(state: &StateDir) -> io::Result<(Option<LogId>, StoredMembership)>
 
 fn load_lineage(state: &StateDir, lineage: &lineage::Shared) -> io::Result<()> {
     let record = state.engine().get(Family::Meta, meta::LINEAGE).map_err(io::Error::other)?;
-    let (applied, _) = read_state(state)?;
+    let (applied, _) = read_state(&*state.engine())?;
     let mut known = lineage.lock();
     (known.own, known.applied) = (Lineage::decode(&record.unwrap_or_default()), applied);
     Ok(())
@@ -285,7 +287,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             fail::fail_point!("applyBeforeOpenSnapshot");
             writer.applier.replace_engine(engine).map_err(fatal)?;
             load_lineage(&state, &lineage)?;
-            read_state(&state)
+            read_state(&*state.engine())
         };
         (self.last_applied, self.membership) = self.with_writer(install).await?;
         *self.built.lock().expect("no holder panics") = Some(meta.clone());

@@ -1,5 +1,6 @@
 //! Changes of the members, and the checks between them.
 
+mod catch_up;
 mod changes;
 mod flags;
 mod harness;

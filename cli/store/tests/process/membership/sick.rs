@@ -8,7 +8,7 @@ use fairlead_etcd_client::kv;
 use super::harness::{found, id_of, named};
 use crate::node::{Node, eventually, ports};
 
-fn http(port: u16, request_line: &str, body: &str) -> String {
+pub(super) fn http(port: u16, request_line: &str, body: &str) -> String {
     let (mut stream, mut response) = (std::net::TcpStream::connect(("127.0.0.1", port)).unwrap(), String::new());
     write!(stream, "{request_line} HTTP/1.0\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n{body}", body.len())
         .unwrap();
@@ -24,7 +24,7 @@ fn etcdctl(servers: &[Node], args: &[&str]) -> (bool, String) {
     (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
-async fn make_first_lead(servers: &[Node]) {
+pub(super) async fn make_first_lead(servers: &[Node]) {
     let id = id_of(&servers[0]).await;
     assert!(eventually(async || etcdctl(servers, &["move-leader", &format!("{id:x}")]).0).await);
 }
@@ -108,4 +108,22 @@ async fn a_member_that_was_restored_without_the_others_bump_exits() {
     assert_eq!(servers[0].exit().await, Some(1));
     assert!(servers[0].log().contains("the same --bump-revision"), "{}", servers[0].log());
     assert_eq!(servers[1].client().put(kv::put("k", "v")).await.unwrap().header.unwrap().revision, 1002);
+}
+
+#[tokio::test]
+async fn a_renewal_waits_only_for_the_entries_that_concern_its_lease() {
+    let (mut server, [failpoints]) = (named("http", "m0", "--heartbeat-interval=20 --election-timeout=200"), ports());
+    server.environment.push(("GOFAIL_HTTP".to_owned(), format!("127.0.0.1:{failpoints}")));
+    server.start().await;
+    let call = |path: &str, id: u8| {
+        let body = if path == "grant" { format!(r#"{{"ID":{id},"TTL":600}}"#) } else { format!(r#"{{"ID":{id}}}"#) };
+        http(server.client_port, &format!("POST /v3/lease/{path}"), &body)
+    };
+    assert!([1, 2].iter().all(|id| call("grant", *id).contains(r#""TTL":"600""#)));
+    http(failpoints, "PUT /beforeApplyGroup", "sleep(600000)");
+    // It is committed, and times out because it is not applied.
+    assert!(call("revoke", 2).contains("request timed out"));
+    let [spared, revoked] = [1, 2].map(|id| call("keepalive", id));
+    assert!(spared.contains(r#""TTL":"600""#), "{spared}");
+    assert!(revoked.contains("request timed out"), "{revoked}");
 }

@@ -7,6 +7,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::disk::Reserve;
 use crate::log::Log;
+use crate::mvcc::Mvcc;
 use crate::raft::leadership::Leadership;
 use crate::raft::peers::vitals::{Problem, Progress, Vitals};
 use crate::raft::storage::state_dir::StateDir;
@@ -18,18 +19,24 @@ const LATE_INTERVALS: u32 = 3;
 const RECENT_ELECTIONS: u32 = 5;
 /// After a stall of this many election timeouts, a follower sends its clients away until it has caught up.
 const LEFT_BEHIND_ELECTIONS: u32 = 2;
+/// How long apply may take for each key of a deleted range or a revoked lease before it counts as stalled. Every member has
+/// that work, so it is no reason to hand over. It is about ten times what a slow core needs.
+const TIME_PER_DELETE: Duration = Duration::from_micros(50);
 
 /// What is sampled.
 pub(crate) struct Sources {
     pub(crate) log: Log,
     pub(crate) state: Arc<StateDir>,
     pub(crate) reserve: Reserve,
+    pub(crate) mvcc: Mvcc,
 }
 
 /// The result of one sample.
 #[derive(Clone, Copy)]
 pub(crate) struct Sample {
     pub(crate) problem: Option<Problem>,
+    /// Apply has not advanced for an election timeout, whether that is a problem or a large delete.
+    pub(crate) is_apply_waiting: bool,
     /// The time of the previous sample, if the process has been paused since.
     pub(crate) paused_at: Option<Instant>,
     /// The next sample comes within this time, unless the process is paused.
@@ -62,6 +69,30 @@ impl Tracker {
     }
 }
 
+/// Tracks apply, which is not stalled while it has time left for a large delete.
+#[derive(Default)]
+struct ApplyTracker {
+    waits: Tracker,
+    stalls: Tracker,
+}
+
+impl ApplyTracker {
+    /// Also returns for how long work has waited, with or without a reason.
+    fn sample(
+        &mut self,
+        applied: u64,
+        has_work: bool,
+        deletes: usize,
+        passed: Duration,
+        election: Duration,
+    ) -> (Progress, Duration) {
+        let waited = self.waits.sample(applied, has_work.then_some(applied), passed, election).stalled;
+        let allowed = TIME_PER_DELETE * u32::try_from(deletes).unwrap_or(u32::MAX);
+        let is_excused = allowed >= election / SAMPLES_PER_ELECTION && waited < allowed;
+        (self.stalls.sample(applied, (has_work && !is_excused).then_some(applied), passed, election), waited)
+    }
+}
+
 /// Runs until shutdown.
 pub(crate) async fn run(leadership: Arc<Leadership>, sources: Sources, mut report: Box<dyn FnMut(Sample) + Send>) {
     leadership.replica.shutdown.run_until_cancelled(keep_sampling(&leadership, &sources, &mut *report)).await;
@@ -70,7 +101,7 @@ pub(crate) async fn run(leadership: Arc<Leadership>, sources: Sources, mut repor
 async fn keep_sampling(leadership: &Leadership, sources: &Sources, report: &mut (dyn FnMut(Sample) + Send)) {
     let election = leadership.replica.timing.election;
     let interval = election / SAMPLES_PER_ELECTION;
-    let (mut syncs, mut applies) = (Tracker::default(), Tracker::default());
+    let (mut syncs, mut applies) = (Tracker::default(), ApplyTracker::default());
     let (mut leader, mut sampled) = (leadership.watch_live_leader(), Instant::now());
     loop {
         let paused_at = (sampled.elapsed() > election).then_some(sampled);
@@ -82,11 +113,16 @@ async fn keep_sampling(leadership: &Leadership, sources: &Sources, report: &mut 
         // A member whose log takes no more entries does not learn that they are committed.
         let has_work = leadership.replica.observed.position().committed.is_some_and(|id| id.index() >= applied)
             || (trails && (leadership.is_left_behind() || lacks_space || sync.stalled > election));
-        let apply = applies.sample(applied, has_work.then_some(applied), passed, election);
+        let (apply, waited) = applies.sample(applied, has_work, sources.mvcc.bulk_deletes(), passed, election);
         let vitals = Vitals { sync, apply, lacks_space, is_unreadable: sources.state.engine().is_unreadable() };
         let is_left_behind = is_left_behind(leadership.is_left_behind(), trails, apply, election);
         let problem = publish(leadership, vitals, is_left_behind);
-        report(Sample { problem, paused_at, valid_for: LATE_INTERVALS * interval });
+        report(Sample {
+            problem,
+            is_apply_waiting: waited > election,
+            paused_at,
+            valid_for: LATE_INTERVALS * interval,
+        });
         sampled = Instant::now();
         if let Ok(Err(_)) = timeout(interval, leader.changed()).await {
             return;
@@ -122,6 +158,16 @@ fn publish(leadership: &Leadership, vitals: Vitals, is_left_behind: bool) -> Opt
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_large_delete_is_a_stall_only_once_its_time_is_up() {
+        let second = Duration::from_secs(1);
+        for (deletes, seconds) in [(0, 2), (100, 2), (1_000_000, 52)] {
+            let mut applies = ApplyTracker::default();
+            let first = (0..100).find(|_| applies.sample(7, true, deletes, second, second).0.stalled > second);
+            assert_eq!(first, Some(seconds), "{deletes} deletes");
+        }
+    }
 
     #[test]
     fn a_recovering_member_is_left_behind_until_it_has_caught_up() {

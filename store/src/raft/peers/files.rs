@@ -1,0 +1,106 @@
+//! The sending end of a snapshot that goes as files (`storage::files`).
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairlead_proto::peer::state_files_client::StateFilesClient;
+use fairlead_proto::peer::{FileOffer, HeldFile, TransferRequest, transfer_reply, transfer_request};
+use tokio::sync::{mpsc, oneshot};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Status};
+
+use super::client::Greeted;
+use super::snapshot::SNAPSHOT_CHUNKS_MAX;
+use crate::raft::base::types::Vote;
+use crate::raft::base::wire;
+use crate::raft::storage::files::Checkpoint;
+use crate::raft::storage::state_dir::StateDir;
+
+/// Each attempt costs a flush, so a peer without space is not asked again at once.
+const NO_SPACE_PAUSE: Duration = Duration::from_secs(5);
+
+/// Sends the state, which has applied at least `applied_min` entries, and returns the peer's vote once it is installed.
+///
+/// `None` means that rows have to be sent instead. They need no space here, and reading them shows this member its own damage.
+pub(super) async fn send(
+    client: &mut StateFilesClient<Greeted>,
+    peer: &str,
+    vote: &Vote,
+    applied_min: u64,
+    state: Arc<StateDir>,
+) -> Result<Option<Vote>, String> {
+    let (requests, outgoing) = mpsc::channel(SNAPSHOT_CHUNKS_MAX);
+    let ((tell_count, count), (tell_held, held)) = (oneshot::channel(), oneshot::channel());
+    let offer = FileOffer { vote: wire::encode_vote(vote), applied_min, files: Vec::new() };
+    // The thread owns the checkpoint, and removes it however this future ends.
+    let reader = fairlead_task::spawn_blocking(move || read(&state, offer, &requests, tell_count, held));
+    let installed = match count.await {
+        Ok(count) => exchange(client, outgoing, count, tell_held).await,
+        Err(_) => Err(Status::aborted("there is no checkpoint")),
+    };
+    let status = match installed {
+        Ok(vote) => {
+            let resumed_bytes = reader.await.ok().and_then(Result::ok).unwrap_or(0);
+            tracing::info!(target: "raft", peer, resumed_bytes, "sent the snapshot as files");
+            return Ok(Some(vote));
+        }
+        Err(status) => status,
+    };
+    let reason = match status.code() {
+        Code::Unimplemented => return Ok(None),
+        Code::DataLoss => status.message().to_owned(),
+        Code::ResourceExhausted => {
+            tokio::time::sleep(NO_SPACE_PAUSE).await;
+            return Err(status.message().to_owned());
+        }
+        // If this side has failed, its thread has ended the stream. Otherwise the transport may still hold that up.
+        _ => match tokio::time::timeout(Duration::from_secs(1), reader).await {
+            Ok(Ok(Err(error))) if error.kind() != io::ErrorKind::BrokenPipe => error.to_string(),
+            _ => return Err(status.message().to_owned()),
+        },
+    };
+    tracing::warn!(target: "raft", peer, reason, "cannot send the snapshot as files; sending its rows");
+    Ok(None)
+}
+
+async fn exchange(
+    client: &mut StateFilesClient<Greeted>,
+    outgoing: mpsc::Receiver<TransferRequest>,
+    count: usize,
+    tell_held: oneshot::Sender<Vec<HeldFile>>,
+) -> Result<Vote, Status> {
+    let mut replies = client.transfer(ReceiverStream::new(outgoing)).await?.into_inner();
+    let mut held = Vec::with_capacity(count);
+    let unexpected = || Status::internal("the peer's response is out of order");
+    while held.len() < count {
+        match replies.message().await?.and_then(|reply| reply.part) {
+            Some(transfer_reply::Part::Held(file)) => held.push(file),
+            _ => return Err(unexpected()),
+        }
+    }
+    tell_held.send(held).ok();
+    match replies.message().await?.and_then(|reply| reply.part) {
+        Some(transfer_reply::Part::Vote(vote)) => {
+            wire::decode_vote(vote).map_err(|error| Status::internal(error.to_string()))
+        }
+        _ => Err(unexpected()),
+    }
+}
+
+/// Offers a checkpoint and reads its pieces. Fails with `BrokenPipe` if the call has ended.
+fn read(
+    state: &StateDir,
+    offer: FileOffer,
+    requests: &mpsc::Sender<TransferRequest>,
+    tell_count: oneshot::Sender<usize>,
+    held: oneshot::Receiver<Vec<HeldFile>>,
+) -> io::Result<u64> {
+    let ended = || io::Error::from(io::ErrorKind::BrokenPipe);
+    let send = |part| requests.blocking_send(TransferRequest { part: Some(part) }).map_err(|_| ended());
+    let checkpoint = Checkpoint::of(state)?;
+    send(transfer_request::Part::Offer(FileOffer { files: checkpoint.files().to_vec(), ..offer }))?;
+    tell_count.send(checkpoint.files().len()).map_err(|_| ended())?;
+    let held = held.blocking_recv().map_err(|_| ended())?;
+    checkpoint.send(&held, &mut |piece| send(transfer_request::Part::Piece(piece)))
+}
