@@ -491,6 +491,10 @@ def dns_message():
     yield from (body, "a.b:53 c.d {\n" + body + "}\n")
 
 
+def arp():
+    yield bytes(12) + bytes.fromhex("08060001080006040001") + bytes(20) + b"FLD1\2" + bytes(24)
+
+
 def ipip():
     yield b"".join(struct.pack(">BxH4xBB10x", 0x45, length, 64, protocol) for length, protocol in ((40, 4), (20, 17)))
 

@@ -1,5 +1,7 @@
 //! The labels and annotations on which controllers and nodes must agree: those that tie EndpointSlices and load balancers'
-//! addresses to a Service, and those of a federation.
+//! addresses to a Service, and those of a federation. Also the set of addresses that a node's proxies avoid.
+
+mod unreachable;
 
 use fairlead_api::time::{Instant, Precision};
 use fairlead_client::cache::Key;
@@ -7,6 +9,8 @@ use fairlead_client::typed::{Cached, Index, Lister};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::Pod;
 use fairlead_typed::discovery_v1::EndpointSlice;
+
+pub use unreachable::Unreachable;
 
 /// The label that names the controller of an IPAddress object.
 pub const ADDRESS_MANAGER_LABEL: &str = "ipaddress.kubernetes.io/managed-by";
@@ -25,6 +29,12 @@ pub const WIREGUARD_KEY: &str = "fairlead.io/wireguard-public-key";
 pub const RUN_UNTIL: &str = "federation.fairlead.io/run-until";
 /// The reason in the status of a pod that was stopped then.
 pub const PERMIT_EXPIRED: &str = "PermitExpired";
+
+/// The TTL with which the ingress proxy connects. No packet that a node has forwarded leaves it with this TTL (RFC 5082), so
+/// NetworkPolicy can tell the proxy of another node from the clients that it masquerades.
+pub const INGRESS_TTL: u8 = 255;
+/// The mark of the ingress proxy's listening sockets, by which NetworkPolicy recognizes connections to it on any port.
+pub const INGRESS_MARK: u32 = 0x51;
 
 /// The time in [`RUN_UNTIL`]. One that cannot be read has passed.
 pub fn run_until(pod: &Pod) -> Option<Instant> {

@@ -5,7 +5,7 @@ use fairlead_explain::why::{Connection, Fact, Facts, Query, Report, Survey, Verd
 
 use fairlead_explain::entry;
 use fairlead_journal::{Effect, Entry};
-use fairlead_typed::core_v1::Namespace;
+use fairlead_typed::core_v1::{Namespace, Node};
 
 use crate::{Error, Session, Target};
 
@@ -16,6 +16,7 @@ const SURVEY_QUERIES_MAX: usize = 2000;
 const OBJECTS_MAX: usize = 10_000;
 const LOG_BYTES_MAX: usize = 256 << 10;
 const PAGE: u32 = 500;
+const NODE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// Explains the state of an object, or its absence. For a namespace, that includes its objects.
 ///
@@ -134,8 +135,27 @@ async fn read(session: &Session, query: &Query) -> Result<Fact, Error> {
             let page = crate::journal::of_object(session, &target, 50).await?;
             Ok(Fact::Lines(page.and_then(|page| deleter(&page.entries)).into_iter().collect()))
         }
+        Query::UnreachableNodes { node } => Ok(unreachable_nodes(session, node).await),
         _ => Err(Error::Invalid(format!("cannot run the query {query:?}"))),
     }
+}
+
+/// A node that does not respond ends no report.
+async fn unreachable_nodes(session: &Session, node: &str) -> Fact {
+    let api = session.client.api(&fairlead_client::typed::resource::<Node>()).subresource("proxy/network");
+    let failed = |cause: String| Fact::Unavailable(format!("which nodes node/{node} reaches: {cause}"));
+    let response = match tokio::time::timeout(NODE_TIMEOUT, api.get(node)).await {
+        Ok(Ok(response)) => response,
+        Ok(Err(error)) if error.status().is_some_and(|status| status.code == 404) => return Fact::Objects(Vec::new()),
+        Ok(Err(error)) => return failed(chain(&error)),
+        Err(_) => return failed("it does not respond".to_owned()),
+    };
+    let mut json = Vec::new();
+    response.fields.get("status").into_iter().for_each(|status| fairlead_api::json::encode_value(&mut json, status));
+    let status: serde_json::Value = serde_json::from_slice(&json).unwrap_or_default();
+    let peers = status["peers"].as_array().into_iter().flatten();
+    let lost = peers.filter(|peer| peer["state"].as_str().is_some_and(|state| state.starts_with("unreachable")));
+    Fact::Lines(lost.filter_map(|peer| Some(peer["name"].as_str()?.to_owned())).collect())
 }
 
 async fn log(session: &Session, namespace: &str, pod: &str, container: &str, range: &str) -> Result<Fact, Error> {

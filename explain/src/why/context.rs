@@ -119,9 +119,11 @@ impl<'f> Context<'f> {
 
     /// Runs a further check, except in a survey. What it cannot read is noted, but leaves the verdict alone.
     pub(super) fn in_depth<T>(&self, check: impl FnOnce() -> Option<T>) -> Option<T> {
-        if self.facts.is_survey {
-            return None;
-        }
+        if self.facts.is_survey { None } else { self.aside(check) }
+    }
+
+    /// Like [`Context::in_depth`], but also in a survey.
+    pub(super) fn aside<T>(&self, check: impl FnOnce() -> Option<T>) -> Option<T> {
         let earlier = self.notes.take();
         let result = check();
         self.notes.replace(earlier).into_iter().for_each(|note| self.remark(format!("not checked: {note}")));
@@ -169,7 +171,11 @@ impl<'f> Context<'f> {
     }
 
     pub(super) fn lines(&self, query: Query) -> &'f [String] {
-        if let Some(Fact::Lines(lines)) = self.fact(query) { lines } else { &[] }
+        self.lines_if_any(query).unwrap_or_default()
+    }
+
+    pub(super) fn lines_if_any(&self, query: Query) -> Option<&'f [String]> {
+        if let Fact::Lines(lines) = self.fact(query)? { Some(lines) } else { None }
     }
 
     pub(super) fn log(&self, pod: &Pod, container: &str, previous: bool) -> Vec<&'f str> {

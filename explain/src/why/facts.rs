@@ -26,6 +26,8 @@ pub enum Query {
     Deletion { resource: String, namespace: String, name: String },
     /// The last lines that a container has written in the last minute.
     RecentLog { namespace: String, pod: String, container: String },
+    /// One line for each node that this one cannot reach over the pods' network; no objects if it lacks the built-in network.
+    UnreachableNodes { node: String },
 }
 
 /// The result of a [`Query`].

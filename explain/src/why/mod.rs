@@ -27,6 +27,7 @@ mod other;
 mod pods;
 mod ports;
 mod probes;
+mod reachability;
 mod references;
 mod report;
 mod scheduling;
@@ -154,6 +155,8 @@ fn between<'a>(message: &'a str, start: &str, end: &str) -> Option<&'a str> {
     message.split_once(start)?.1.split(end).next()
 }
 
+#[cfg(test)]
+mod ingress_test;
 #[cfg(test)]
 mod rules_test;
 #[cfg(test)]

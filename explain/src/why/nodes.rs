@@ -7,13 +7,19 @@ use fairlead_typed::policy_v1::PodDisruptionBudget;
 
 use super::workloads::{of_pods, selector_text};
 use super::{Context, Fix, Report, Risk, id, problem, suspect};
+use crate::text::shell_word;
+
+/// The labels of the Node of a `fairlead server`, and of one that runs a member of the store.
+const SERVER: &str = "fairlead.io/server";
+const STORE_ROLE: &str = "node-role.kubernetes.io/etcd";
 
 pub(super) fn node(cx: &Context, node: &Node) -> Option<Report> {
     not_ready(cx, node).or_else(|| pressure(cx, node)).or_else(|| {
         let cordoned = || {
             suspect("NodeCordoned", format!("{} is cordoned, and takes no new pods", id(node))).fix(uncordon(cx, node))
         };
-        node.spec().unschedulable().then(|| drain(cx, node).unwrap_or_else(cordoned))
+        let cordon = node.spec().unschedulable().then(|| drain(cx, node).unwrap_or_else(cordoned));
+        super::best(cordon.into_iter().chain(super::reachability::node(cx, node)))
     })
 }
 
@@ -49,9 +55,24 @@ pub(super) fn not_ready(cx: &Context, node: &Node) -> Option<Report> {
                     command: "systemctl status fairlead-agent fairlead-server kubelet".to_owned(),
                     ..cx.on("describe", node, &[]).advice("on the machine")
                 })
-                .fix(cx.on("delete", node, &[]).risk(Risk::DeletesData).advice("only if the machine is off for good")),
+                .evidence(node.label(STORE_ROLE).and(node.label(SERVER)).map(|_| {
+                    "It is a server: while its member of the store is down, no other server can join".to_owned()
+                }))
+                .fix(removal(cx, node)),
             )
         }
+    }
+}
+
+/// Deleting a server's Node would leave its member in the store.
+fn removal(cx: &Context, node: &Node) -> Fix {
+    let delete = cx.on("delete", node, &[]).risk(Risk::DeletesData);
+    match node.label(SERVER) {
+        Some(_) => Fix {
+            command: format!("fairlead remove-server {}", shell_word(node.name())),
+            ..delete.advice("on another server, and only if the machine is off for good")
+        },
+        None => delete.advice("only if the machine is off for good"),
     }
 }
 

@@ -52,6 +52,20 @@ fn node() -> Object {
 }
 
 #[test]
+fn a_dead_server_is_removed_with_remove_server_and_an_agent_with_kubectl() {
+    let dead = |labels| {
+        let node = object("Node", "a", labels, "status: {conditions: [{type: Ready, status: Unknown}]}");
+        explain(&[node], &[]).0
+    };
+    let server = dead("labels: {fairlead.io/server: 'true', node-role.kubernetes.io/etcd: 'true'}");
+    assert_report(&server, Problem, "its member of the store is down");
+    assert!(server.fixes.last().unwrap().starts_with("fairlead remove-server a"), "{server}");
+    let agent = dead("");
+    assert!(agent.fixes.last().unwrap().contains("delete node/a"), "{agent}");
+    assert!(!agent.to_string().contains("store"), "{agent}");
+}
+
+#[test]
 fn a_path_is_judged_with_its_type_and_rewrite() {
     for (path, kind, annotation, verdict, text) in [
         ("/a/*", "Prefix", "x: z", Suspect, "matched literally"),

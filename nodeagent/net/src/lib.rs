@@ -13,6 +13,7 @@ mod health;
 mod network;
 mod peers;
 mod problems;
+mod reachability;
 mod reset;
 mod rights;
 mod routing;

@@ -11,6 +11,7 @@ use fairlead_cni::{Attachment, BRIDGE_PREFIX, Error, PodRules, ROUTED_PREFIX, Re
 use fairlead_nft::{Interface, delete_table, text};
 use fairlead_policy_rules::Enforcer;
 use fairlead_proxy::Proxy;
+use fairlead_typed::discovery_v1::EndpointSlice;
 use ipnet::IpNet;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -20,6 +21,7 @@ use crate::data_plane::{Launch, Supervisor};
 use crate::gate::{Enforcement, Gate, for_policy};
 use crate::health::Health;
 use crate::problems::{CHECK_INTERVAL, Problems};
+use crate::reachability::{self, Reachability};
 use crate::routing::{BGP_PORT, Routing};
 use crate::{Backend, Claim, Options, Settings, Status, checks};
 
@@ -39,6 +41,7 @@ pub struct Network {
     status: watch::Sender<Status>,
     health: watch::Sender<Health>,
     data_plane: Supervisor,
+    reachability: Reachability,
     _claim: Claim,
 }
 
@@ -115,6 +118,7 @@ impl Network {
             status,
             health,
             data_plane,
+            reachability: Reachability::default(),
             _claim,
         })
     }
@@ -141,6 +145,7 @@ impl Network {
     pub async fn status(&self) -> Status {
         let mut status = self.status.borrow().clone();
         status.problems.extend(self.data_plane.problems());
+        self.reachability.describe(&mut status);
         match fairlead_overlay::kernel_routes().await {
             Ok(routes) => status.routes = routes.iter().map(|(to, via)| (to.to_string(), via.to_string())).collect(),
             Err(error) => status.problems.entry("routes".to_owned()).or_default().push(error.0),
@@ -169,7 +174,10 @@ impl Network {
             status: &self.status,
         };
         let key = self.options.wireguard.then(watch::Sender::default);
+        let probes = reachability::Config::new(&self.settings, &self.options, &self.attachment);
+        let slices = self.settings.proxy.then(|| context.informer::<EndpointSlice>().lister());
         let routing = Routing {
+            path: probes.path,
             key: key.as_ref(),
             settings: &self.settings,
             address: &self.address,
@@ -183,9 +191,10 @@ impl Network {
             tokio::join!(
                 self.keep_sysctls(&problems),
                 routing.run(&context),
+                self.reachability.run(probes, &context, slices, &problems),
                 crate::wireguard::publish(key.as_ref(), &context, &problems),
                 self.run_nftables(&context, &problems, sandboxes),
-                self.run_data_plane(&problems),
+                self.run_data_plane(probes, &problems),
                 checks::pod_cidrs(context.informer(), &self.attachment, sandboxes, &problems),
                 follow(self.gate.problems.subscribe(), |reported| problems.set("pods", reported)),
                 self.check_health(),
@@ -206,13 +215,13 @@ impl Network {
     }
 
     /// The IPIP relay is bound to the node's address, so a new address needs a new process.
-    async fn run_data_plane(&self, problems: &Problems<'_>) {
+    async fn run_data_plane(&self, probes: reachability::Config, problems: &Problems<'_>) {
         let mut addresses = self.address.subscribe();
         loop {
             let address = *addresses.borrow();
             let changed = async { drop(addresses.wait_for(|now| *now != address).await) };
             tokio::select! {
-                () = self.data_plane.run(&self.settings, &self.options, address, problems) => return,
+                () = self.data_plane.run(&self.settings, &self.options, address, probes, problems) => return,
                 () = changed, if self.settings.backend == Backend::Ipip => {}
             }
         }
@@ -268,7 +277,7 @@ impl Network {
             cluster_cidrs: self.settings.cluster_cidrs.clone(),
             ..fairlead_proxy::Config::new(&self.node)
         };
-        let proxy = Proxy::new(config, context);
+        let proxy = Proxy::new(config, context).avoiding(self.reachability.addresses.subscribe());
         let report = follow(proxy.summary(), |summary| {
             self.status.send_modify(|status| status.services = summary.is_synced.then_some(summary.services));
             problems.set("proxy", &summary.error);
@@ -294,7 +303,7 @@ impl Network {
             pod_interfaces: prefix.and_then(Interface::prefix).into_iter().collect(),
             sandboxes: sandboxes().iter().map(for_policy).collect(),
         };
-        let enforcer = Enforcer::new(config, context);
+        let enforcer = Enforcer::new(config, context).with_ingress_ports(self.settings.ingress_ports);
         self.gate.enforcement.send_replace(Enforcement::Running(enforcer.gate()));
         let report = follow(enforcer.summary(), |summary| {
             let mut policies = BTreeMap::new();

@@ -74,6 +74,8 @@ pub async fn reset(_: &Claim) -> Result<Vec<String>> {
     }
     let announced = fairlead_announce::remove_addresses(&netlink).await?;
     removed.extend(announced.iter().map(|address| format!("the address {address}")));
+    let probed = crate::reachability::set_probe_address(&netlink, None).await?;
+    removed.extend(probed.iter().map(|address| format!("the address {address}")));
     let tables = match tokio::process::Command::new("nft").args(["list", "tables", "inet"]).output().await {
         // Without nft none was created.
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(removed),

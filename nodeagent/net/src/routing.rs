@@ -8,6 +8,7 @@ use fairlead_client::controller::Context;
 use fairlead_client::rest::Selection;
 use fairlead_client::typed::Delta;
 use fairlead_cni::During as _;
+use fairlead_cni::netlink::Netlink;
 use fairlead_overlay::{Overlay, Routes, wireguard};
 use fairlead_typed::core_v1::{ConfigMap, Node};
 use futures::FutureExt as _;
@@ -16,6 +17,7 @@ use tokio::sync::watch;
 
 use crate::peers::{self, Member};
 use crate::problems::{CHECK_INTERVAL, Problems};
+use crate::reachability::{Path, set_probe_address};
 use crate::{Backend, PeerStatus, Settings};
 
 pub(crate) const BGP_PORT: u16 = 179;
@@ -35,6 +37,7 @@ pub(crate) struct Routing<'a> {
     /// Follows the Node, whose address is where the other nodes send to.
     pub(crate) address: &'a watch::Sender<Ipv4Addr>,
     pub(crate) mtu: u32,
+    pub(crate) path: Path,
     /// With WireGuard: where this node's public key is reported.
     pub(crate) key: Option<&'a watch::Sender<Option<wireguard::Key>>>,
     pub(crate) problems: &'a Problems<'a>,
@@ -150,6 +153,9 @@ impl Routing<'_> {
                         Err(error) => applied = Err(error),
                     }
                 }
+                let probed = (self.path == Path::Routed).then_some(pods.network());
+                let set = async { set_probe_address(&Netlink::connect()?, probed).await };
+                self.problems.set("probe address", set.await.err());
                 self.problems.set("overlay", applied.as_ref().err());
                 self.problems.set("routes", applied.unwrap_or_default());
                 self.problems.status.send_modify(|status| {

@@ -38,7 +38,7 @@ pub struct PeerStatus {
     pub name: String,
     /// Its address.
     pub address: String,
-    /// `routed`; with BGP `established`, or why the session is down.
+    /// `routed`; with BGP `established`, or why the session is down. It begins with `unreachable` if probes get no response.
     pub state: String,
 }
 

@@ -6,6 +6,7 @@
 //!
 //! A setting that cannot be enforced is an [`Unsupported`](fairlead_cri::Error::Unsupported) error.
 
+mod address_history;
 mod adopt;
 mod cgroup;
 mod channel;

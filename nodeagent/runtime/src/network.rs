@@ -56,15 +56,21 @@ impl Sandbox {
 
 impl Node {
     pub(crate) async fn set_pod_cidrs(&self, cidrs: &str) -> Result<()> {
-        let ranges = Ranges::parse(cidrs).map_err(error)?;
+        let mut ranges = Ranges::parse(cidrs).map_err(error)?;
+        // An earlier release has written no file, so the addresses of its pods are added.
+        ranges.remember(self.sandboxes().iter().flat_map(|sandbox| sandbox.describe_network().addresses));
+        ranges.remember(crate::address_history::read(&self.state_dir));
         let veth = Veth { ranges, is_routed: self.network.attachment == Attachment::Routed, mtu: self.network.mtu };
         if !matches!(self.network.attachment, Attachment::Plugins { .. }) {
             veth.prepare().await.map_err(error)?;
         }
-        let current = &mut lock(&self.state).veth;
-        if current.as_ref().is_none_or(|current| current.ranges.cidrs() != veth.ranges.cidrs()) {
-            *current = Some(veth);
+        {
+            let current = &mut lock(&self.state).veth;
+            if current.as_ref().is_none_or(|current| current.ranges.cidrs() != veth.ranges.cidrs()) {
+                *current = Some(veth);
+            }
         }
+        self.store_address_history().await;
         Ok(())
     }
 
@@ -193,6 +199,7 @@ impl Node {
             return self.pass_gate(&sandbox.describe_network()).await;
         }
         let Some(veth) = veth.filter(|_| !described.addresses.is_empty()) else { return Ok(()) };
+        self.store_address_history().await;
         self.pass_gate(&described).await?;
         veth.attach(&described, shim_pid, sandbox.require_ready()?).await.map_err(error)?;
         self.update_host_ports(&described.host_ports).await

@@ -42,6 +42,8 @@ pub(crate) struct Node {
     pub(crate) closed: CancellationToken,
     pub(crate) network: fairlead_cni::Settings,
     pub(crate) host_ports: tokio::sync::Mutex<HostPorts>,
+    /// What this process has last written to the file of [`crate::address_history`].
+    pub(crate) stored_addresses: Arc<tokio::sync::Mutex<Vec<std::net::IpAddr>>>,
     pub(crate) state: Mutex<State>,
     /// The store's usage, and the images that it was measured with.
     pub(crate) image_usage: Mutex<Option<(Vec<Digest>, v1::FilesystemUsage)>>,
@@ -116,6 +118,7 @@ impl Node {
             closed: CancellationToken::new(),
             network: settings.network.clone(),
             host_ports: tokio::sync::Mutex::default(),
+            stored_addresses: Arc::default(),
             state: Mutex::default(),
             image_usage: Mutex::default(),
         };

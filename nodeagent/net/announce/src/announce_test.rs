@@ -311,3 +311,37 @@ async fn rules_for_an_address_that_expired_while_the_agent_was_down_are_removed(
     lab.expect_owner(0).await;
     assert!(lab.nodes[0].namespace.shell("nft list tables").contains(TABLE));
 }
+
+#[tokio::test]
+async fn an_address_leaves_a_node_that_is_cut_off_and_one_with_a_stale_cache() {
+    fairlead_nft::skip_without_root!();
+    let mut lab = Lab::start(2);
+    lab.assign("web", WEB);
+    lab.expect_owner(0).await;
+    // For longer than a takeover needs, only the kernel answers, as it does with an earlier release.
+    lab.nodes[0].stop();
+    for _ in 0..20 {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        assert!(lab.nodes[1].held().is_empty());
+    }
+    lab.nodes[0].start(&lab.cluster);
+
+    // The Nodes stay ready.
+    lab.client.shell("ip link set n1 nomaster");
+    eventually("the other node stands in", async || lab.nodes[1].addresses() == [WEB]).await;
+    let (to, client) = (format!("{WEB}:80").parse().unwrap(), [192, 0, 2, 100].into());
+    let expected = Outcome::Reply { server: "n2".to_owned(), client };
+    eventually("the client follows", async || lab.client.request(Tcp, 0, to, MOMENT).await == expected).await;
+    assert_eq!(lab.nodes[0].addresses(), [WEB]);
+    lab.client.shell("ip link set n1 master lan");
+    lab.expect_owner(0).await;
+
+    // The first node reads a copy of the cluster, which misses the next change.
+    let current = std::mem::replace(&mut lab.cluster, Cluster::new());
+    (1..=2).for_each(|number| _ = lab.cluster.create(node(number, "True")));
+    lab.assign("web", WEB);
+    lab.nodes[0].stop();
+    lab.nodes[0].start(&lab.cluster);
+    current.edit_status("n1", |it: &mut Node| it.set_status(node(1, "Unknown").status().clone()));
+    lab.expect_owner(1).await;
+}

@@ -4,7 +4,7 @@
 //! of the pool. So neither a Service's spec nor its status can make a node claim another address.
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::pin::pin;
 use std::time::Duration;
 
 use fairlead_client::cache::Key;
@@ -20,10 +20,13 @@ use fairlead_typed::core_v1::{Node, Service};
 use fairlead_typed::discovery_v1::EndpointSlice;
 use fairlead_typed::networking_v1::IPAddress;
 use futures::FutureExt as _;
-use tokio::time::{sleep, timeout};
+use futures::future::join_all;
+use tokio::time::{Interval, MissedTickBehavior, sleep, timeout};
 
-use crate::kernel::{self, Addresses, Attachment, RENEW_BELOW_SECONDS};
-use crate::owner::{Balancer, Member};
+use crate::election::{Priority, Standing, TICK, WATCHERS};
+use crate::holder::Holder;
+use crate::kernel::{self, Addresses, Attachment};
+use crate::owner::{Balancer, Member, version};
 use crate::{TABLE, guard};
 
 /// How often the kernel's state is checked.
@@ -42,10 +45,10 @@ struct Announcer<'a> {
     slices: Informer<EndpointSlice>,
     nodes: Informer<Node>,
     guard: Table,
-    /// Whether the kernel may have the table, also from an earlier process. A node that owns no address has none.
+    /// Whether the kernel may have the table, also from an earlier process. A node that watches no address has none.
     may_have_guard: bool,
-    /// The addresses for which gratuitous ARP was sent.
-    announced: BTreeSet<Ipv4Addr>,
+    holder: Holder,
+    ticks: Interval,
 }
 
 /// Announces the addresses that this node owns, and calls `report` with the current problems. It never returns.
@@ -61,10 +64,22 @@ pub async fn run(node: &str, context: &Context, report: impl Fn(Vec<String>)) {
         nodes: context.informer(),
         guard: Table::new(TABLE),
         may_have_guard: true,
-        announced: BTreeSet::new(),
+        holder: Holder::default(),
+        ticks: tokio::time::interval(TICK),
     };
-    while timeout(CHECK_INTERVAL, announcer.synced()).await.is_err() {
-        report(renew_all().await.err().into_iter().map(|error| error.0).collect());
+    announcer.ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let informers = [
+        announcer.claims.untyped(),
+        announcer.services.untyped(),
+        announcer.slices.untyped(),
+        announcer.nodes.untyped(),
+    ];
+    let (informers, mut failure) = (informers.map(Clone::clone), None);
+    while !informers.iter().all(|informer| informer.is_synced()) {
+        let problems = announcer.keep_held().await.unwrap_or_else(|error| vec![error.0]);
+        report(problems.into_iter().chain(failure).collect());
+        let synced = join_all(informers.iter().map(|informer| informer.synced()));
+        failure = announcer.tick_until(async { drop(timeout(CHECK_INTERVAL, synced).await) }).await;
     }
     let (mut claims, mut services) = (announcer.claims.changes(None), announcer.services.changes(None));
     let (mut slices, mut nodes) = (announcer.slices.changes(None), announcer.nodes.changes(None));
@@ -74,18 +89,22 @@ pub async fn run(node: &str, context: &Context, report: impl Fn(Vec<String>)) {
         service.is_some_and(|service| service.spec().external_traffic_policy() == "Local")
     };
     loop {
-        report(announcer.pass().await.unwrap_or_else(|error| vec![error.0]));
-        tokio::select! {
-            () = sleep(CHECK_INTERVAL) => {}
-            () = next_that(&mut claims, |_| true) => {}
-            () = next_that(&mut services, |delta| delta.states().any(|service| is_load_balancer(service))) => {}
-            () = next_that(&mut slices, |delta| delta.states().any(|slice| is_local(slice))) => {}
-            () = next_that(&mut nodes, |delta| {
-                !matches!(delta, Delta::Updated { old, new } if Member::of(old) == Member::of(new))
-            }) => {}
-        }
-        // One pass covers all changes that are waiting.
-        sleep(PAUSE).await;
+        let problems = announcer.pass().await.unwrap_or_else(|error| vec![error.0]);
+        report(problems.into_iter().chain(failure).collect());
+        let due = async {
+            tokio::select! {
+                () = sleep(CHECK_INTERVAL) => {}
+                () = next_that(&mut claims, |_| true) => {}
+                () = next_that(&mut services, |delta| delta.states().any(|service| is_load_balancer(service))) => {}
+                () = next_that(&mut slices, |delta| delta.states().any(|slice| is_local(slice))) => {}
+                () = next_that(&mut nodes, |delta| {
+                    !matches!(delta, Delta::Updated { old, new } if Member::of(old) == Member::of(new))
+                }) => {}
+            }
+            // One pass covers all changes that are waiting.
+            sleep(PAUSE).await;
+        };
+        failure = announcer.tick_until(due).await;
         skip_waiting(&mut claims);
         skip_waiting(&mut services);
         skip_waiting(&mut slices);
@@ -106,18 +125,28 @@ fn skip_waiting<K: Kind>(changes: &mut Changes<K>) {
     while changes.next().now_or_never().flatten().is_some() {}
 }
 
-/// Keeps what an earlier process has announced.
-async fn renew_all() -> Result<()> {
-    let netlink = Netlink::connect()?;
-    for address in Addresses::read(&netlink).await?.held.into_keys() {
-        kernel::hold(&netlink, address).await?;
-    }
-    Ok(())
-}
-
 impl Announcer<'_> {
-    async fn synced(&self) {
-        tokio::join!(self.claims.synced(), self.services.synced(), self.slices.synced(), self.nodes.synced());
+    /// Runs the elections until `end`, and returns their last failure.
+    async fn tick_until(&mut self, end: impl Future<Output = ()>) -> Option<String> {
+        let (mut end, mut failure) = (pin!(end), None);
+        loop {
+            tokio::select! {
+                () = &mut end => return failure,
+                _ = self.ticks.tick(), if !self.holder.is_idle() => {
+                    failure = self.holder.tick().await.err().map(|error| error.0).or(failure);
+                }
+            }
+        }
+    }
+
+    /// Without caches, keeps what an earlier process has announced, until any other node requests or holds it.
+    async fn keep_held(&mut self) -> Result<Vec<String>> {
+        let (netlink, standing) = (Netlink::connect()?, Standing { rank: WATCHERS, priority: Priority::default() });
+        let addresses = Addresses::read(&netlink).await?;
+        let held =
+            addresses.held.keys().filter_map(|address| Some((*address, addresses.subnet_of(*address)?, standing)));
+        let held = Vec::from_iter(held);
+        self.holder.watch(&netlink, &addresses, &held).await
     }
 
     fn balancers(&self) -> Vec<Balancer> {
@@ -131,23 +160,30 @@ impl Announcer<'_> {
         self.claims.lister().list().iter().filter_map(|claim| balancer(claim)).collect()
     }
 
-    /// What this node must announce, and where. An address that belongs to a machine is left out and added to `problems`.
-    async fn owned<'a>(
+    /// What this node must hold or watch, and where. An address that belongs to a machine is left out and added to `problems`.
+    async fn watched<'a>(
         &self,
         netlink: &Netlink,
         addresses: &'a Addresses,
         problems: &mut Vec<String>,
-    ) -> Result<Vec<(Balancer, &'a Attachment)>> {
+    ) -> Result<Vec<(Balancer, &'a Attachment, Standing)>> {
         let near =
             self.balancers().into_iter().filter_map(|each| addresses.subnet_of(each.address).map(|at| (each, at)));
-        let mut owned: Vec<_> = near.collect();
-        if owned.is_empty() {
-            return Ok(owned);
+        let near: Vec<_> = near.collect();
+        if near.is_empty() {
+            return Ok(Vec::new());
         }
-        let members: Vec<_> = self.nodes.lister().list().iter().map(|node| Member::of(node)).collect();
-        owned.retain(|(balancer, at)| balancer.owner(at.address, &members) == Some(self.node));
-        let gateways = if owned.is_empty() { BTreeSet::new() } else { kernel::gateways(netlink).await? };
-        owned.retain(|(Balancer { address, .. }, at)| {
+        let all = self.nodes.lister().list();
+        let members: Vec<_> = all.iter().map(|node| Member::of(node)).collect();
+        let nodes = all.iter().map(|node| version(node.resource_version())).max().unwrap_or(0);
+        let ranked = near.into_iter().filter_map(|(balancer, at)| {
+            let (rank, score) = balancer.rank(self.node, at.address, &members)?;
+            let standing = Standing { rank, priority: Priority { nodes, service: balancer.version, score } };
+            (rank < WATCHERS || addresses.held.contains_key(&balancer.address)).then_some((balancer, at, standing))
+        });
+        let mut watched: Vec<_> = ranked.collect();
+        let gateways = if watched.is_empty() { BTreeSet::new() } else { kernel::gateways(netlink).await? };
+        watched.retain(|(Balancer { address, .. }, at, standing)| {
             let purpose = match members.iter().find(|member| member.addresses.contains(address)) {
                 Some(member) => format!("an address of node {}", member.name),
                 None if addresses.own.iter().any(|own| own.address.addr() == *address) => "this node's".to_owned(),
@@ -157,49 +193,36 @@ impl Announcer<'_> {
                 }
                 None => return true,
             };
-            problems.push(format!("{address} is not announced, because it is {purpose}; take it out of the pool"));
+            let problem = || format!("{address} is not announced, because it is {purpose}; take it out of the pool");
+            problems.extend((standing.rank == 0).then(problem));
             false
         });
-        Ok(owned)
+        Ok(watched)
     }
 
     /// Makes the kernel's state equal to the caches, and returns the problems of single addresses.
     async fn pass(&mut self) -> Result<Vec<String>> {
         let (netlink, mut problems) = (Netlink::connect()?, Vec::new());
         let addresses = Addresses::read(&netlink).await?;
-        let owned = self.owned(&netlink, &addresses, &mut problems).await?;
-        let wanted: BTreeSet<_> = owned.iter().map(|(balancer, _)| balancer.address).collect();
-        self.announced.retain(|address| wanted.contains(address) && addresses.held.contains_key(address));
-        // An address is guarded for as long as it is held. Without the guard none is added or renewed.
-        for address in addresses.held.keys().filter(|address| !wanted.contains(address)) {
-            kernel::release(&netlink, *address).await?;
-            tracing::info!(%address, "no longer announcing a load balancer's address");
-        }
+        let watched = self.watched(&netlink, &addresses, &mut problems).await?;
+        let wanted: BTreeSet<_> = watched.iter().map(|(balancer, ..)| balancer.address).collect();
+        // An address is guarded for as long as it is watched. Without the guard none is taken or renewed.
+        self.holder.retain(&netlink, &addresses, &wanted).await?;
         if !wanted.is_empty() {
             self.may_have_guard = true;
             self.guard.verify().await;
-            self.guard.replace(guard::ruleset(owned.iter().map(|(balancer, _)| balancer)));
-            self.guard.commit().await.during("write the rules for announced addresses")?;
+            self.guard.replace(guard::ruleset(watched.iter().map(|(balancer, ..)| balancer)));
+            if let Err(error) = self.guard.commit().await.during("write the rules for announced addresses") {
+                self.holder.suspend();
+                return Err(error);
+            }
         } else if self.may_have_guard {
             self.guard.invalidate();
             delete_table(TABLE).await.during("remove the rules for announced addresses")?;
             self.may_have_guard = false;
         }
-        for (Balancer { address, .. }, at) in &owned {
-            if addresses.held.get(address).is_none_or(|seconds| *seconds < RENEW_BELOW_SECONDS) {
-                kernel::hold(&netlink, *address).await?;
-            }
-            if !self.announced.contains(address) {
-                match at.announce(&netlink, *address).await {
-                    Ok(()) => {
-                        self.announced.insert(*address);
-                        tracing::info!(%address, "announcing a load balancer's address");
-                    }
-                    Err(error) => problems.push(error.0),
-                }
-            }
-            problems.extend(at.obstacle().map(|path| format!("ARP for load balancers needs 0 in {path}")));
-        }
+        let watched = Vec::from_iter(watched.iter().map(|(balancer, at, standing)| (balancer.address, *at, *standing)));
+        problems.extend(self.holder.watch(&netlink, &addresses, &watched).await?);
         problems.sort();
         problems.dedup();
         Ok(problems)

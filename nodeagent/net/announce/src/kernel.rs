@@ -1,8 +1,7 @@
-//! The node's addresses and gateways, the announced addresses on `lo`, and gratuitous ARP.
+//! The node's addresses and gateways, and the announced addresses on `lo`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::num::NonZeroU32;
+use std::net::{IpAddr, Ipv4Addr};
 
 use fairlead_cni::netlink::{LOOPBACK, Netlink, unless};
 use fairlead_cni::{During as _, Result};
@@ -12,9 +11,10 @@ use nix::errno::Errno;
 use rtnetlink::RouteMessageBuilder;
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressScope, CacheInfo};
-use rtnetlink::packet_route::neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourMessage};
+use rtnetlink::packet_route::link::LinkAttribute;
 use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute};
-use socket2::{Domain, Socket, Type};
+
+use crate::arp::HardwareAddress;
 
 /// Marks the announced addresses: `ip address show label lo:fairlead`.
 const LABEL: &str = "lo:fairlead";
@@ -22,15 +22,13 @@ const LABEL: &str = "lo:fairlead";
 const LIFETIME_SECONDS: u32 = 60;
 /// An address with less time left is renewed.
 pub(crate) const RENEW_BELOW_SECONDS: u32 = 54;
-/// An IP protocol for experiments (RFC 3692), which no Service can have.
-const UNUSED_PROTOCOL: i32 = 253;
 
 /// An address of the node, with its interface.
 #[derive(Debug)]
 pub(crate) struct Attachment {
     pub(crate) address: Ipv4Net,
-    index: u32,
-    interface: String,
+    pub(crate) index: u32,
+    pub(crate) interface: String,
 }
 
 /// The IPv4 addresses that the kernel has.
@@ -127,33 +125,20 @@ pub async fn remove_addresses(netlink: &Netlink) -> Result<Vec<Ipv4Addr>> {
     Ok(held)
 }
 
-impl Attachment {
-    /// Has the kernel broadcast gratuitous ARP for a held address, by default three times in three seconds.
-    ///
-    /// A packet from the address to itself is forced through the interface. The kernel then requests the address in the
-    /// address's own name, which is what gratuitous ARP is. Nobody responds, so the packet itself is never sent.
-    pub(crate) async fn announce(&self, netlink: &Netlink, address: Ipv4Addr) -> Result<()> {
-        let operation = format!("announce {address} on {}", self.interface);
-        // The kernel requests nothing while it remembers the previous owner.
-        let mut entry = NeighbourMessage::default();
-        (entry.header.family, entry.header.ifindex) = (AddressFamily::Inet, self.index);
-        entry.attributes.push(NeighbourAttribute::Destination(NeighbourAddress::Inet(address)));
-        unless(Errno::ENOENT, netlink.0.neighbours().del(entry).execute().await).during(&operation)?;
-        let send = || {
-            let socket = Socket::new(Domain::IPV4, Type::RAW.nonblocking(), Some(UNUSED_PROTOCOL.into()))?;
-            let itself = SocketAddr::from((address, 0)).into();
-            socket.bind(&itself)?;
-            socket.bind_device_by_index_v4(NonZeroU32::new(self.index))?;
-            socket.send_to(&[], &itself)
-        };
-        send().map(drop).during(&operation)
-    }
+/// The hardware address of each Ethernet interface, by its index.
+pub(crate) async fn hardware_addresses(netlink: &Netlink) -> Result<BTreeMap<u32, HardwareAddress>> {
+    let address = |attribute: &LinkAttribute| match attribute {
+        LinkAttribute::Address(bytes) => bytes[..].try_into().ok(),
+        _ => None,
+    };
+    let links = netlink.links().await?;
+    Ok(links.iter().filter_map(|link| Some((link.header.index, link.attributes.iter().find_map(address)?))).collect())
+}
 
-    /// A sysctl that keeps the kernel from using an address on `lo` in ARP on this interface.
+impl Attachment {
+    /// A sysctl that keeps the kernel from answering ARP on this interface for an address on `lo`.
     pub(crate) fn obstacle(&self) -> Option<String> {
-        let paths = ["all", &self.interface].into_iter().flat_map(|interface| {
-            ["arp_ignore", "arp_announce"].map(|name| format!("/proc/sys/net/ipv4/conf/{interface}/{name}"))
-        });
+        let paths = ["all", &self.interface].map(|interface| format!("/proc/sys/net/ipv4/conf/{interface}/arp_ignore"));
         paths.into_iter().find(|path| std::fs::read_to_string(path).is_ok_and(|value| value.trim() != "0"))
     }
 }

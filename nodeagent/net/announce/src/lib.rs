@@ -1,13 +1,18 @@
 //! Makes the addresses of LoadBalancer Services reachable from the nodes' subnet: one node answers ARP for each.
 //!
-//! All nodes compute the same owner from their informers. The owner puts the address on `lo`, so the kernel answers, and the
-//! Service proxy forwards what arrives. The address has a lifetime that the agent renews: it outlasts a restart of the agent, and
-//! ends about when the other nodes see that this one is not ready. `docs/cloud-controllers.md` describes the behaviour.
+//! All nodes compute the same ranking from their informers, and `election` decides by that and by ARP which of them holds an
+//! address. The holder puts it on `lo`, so the kernel answers, and the Service proxy forwards what arrives. The address has a
+//! lifetime that the agent renews, so it outlasts a restart of the agent. `docs/cluster/cloud-controllers.md` describes the behaviour.
 
 #[cfg(test)]
 mod announce_test;
 mod announcer;
+mod arp;
+mod election;
+#[cfg(test)]
+mod election_test;
 mod guard;
+mod holder;
 mod kernel;
 mod owner;
 
@@ -16,3 +21,12 @@ pub use kernel::remove_addresses;
 
 /// The name of this crate's table in the `inet` family.
 pub const TABLE: &str = "fairlead-announce";
+
+/// Parses bytes as an Ethernet frame with ARP, for the fuzzer.
+#[cfg(any(test, fuzzing))]
+#[doc(hidden)]
+pub fn fuzz_arp(bytes: &[u8]) {
+    if let Some((sender, address, message)) = arp::decode(bytes) {
+        assert_eq!(arp::decode(&arp::encode(sender, address, message)), Some((sender, address, message)));
+    }
+}

@@ -48,6 +48,13 @@ pub(crate) struct Balancer {
     pub(crate) ports: Vec<(Protocol, u16)>,
     /// With `externalTrafficPolicy: Local`, the nodes that can serve it.
     nodes: Option<BTreeSet<String>>,
+    /// The highest resource version of the objects behind it.
+    pub(crate) version: u64,
+}
+
+/// An object's resource version. Kubernetes defines those of one resource as numbers that grow.
+pub(crate) fn version(text: &str) -> u64 {
+    text.parse().unwrap_or(0)
 }
 
 /// The nodes with a ready endpoint or, if there are none, with one that is terminating and still serves.
@@ -73,23 +80,27 @@ impl Balancer {
         let (spec, ingresses) = (service.spec(), service.status().load_balancer().ingress());
         let ports = spec.ports().iter();
         let ports = ports.filter_map(|port| Some((Protocol::parse(port.protocol())?, port.port().try_into().ok()?)));
+        let is_local = spec.external_traffic_policy() == "Local";
+        let versions = slices.iter().filter(|_| is_local).map(|slice| version(slice.resource_version()));
         ingresses.iter().any(|ingress| ingress.ip().parse() == Ok(address)).then(|| Balancer {
             address,
             ports: ports.collect(),
-            nodes: (spec.external_traffic_policy() == "Local").then(|| nodes_with_endpoints(slices)),
+            nodes: is_local.then(|| nodes_with_endpoints(slices)),
+            version: versions.fold(version(service.resource_version()), u64::max),
         })
     }
 
-    /// The node that announces it. If no Node reports an address in `subnet`, all are taken to be attached to it.
-    pub(crate) fn owner<'a>(&self, subnet: Ipv4Net, members: &'a [Member]) -> Option<&'a str> {
+    /// The position of `node` among those that may announce it, with its score. `None` if it may not. If no Node reports an
+    /// address in `subnet`, all are taken to be attached to it.
+    pub(crate) fn rank(&self, node: &str, subnet: Ipv4Net, members: &[Member]) -> Option<(usize, u64)> {
         let is_attached = |member: &Member| member.addresses.iter().any(|address| subnet.contains(address));
         let is_reported = members.iter().any(is_attached);
-        members
+        let candidates = members
             .iter()
             .filter(|member| member.is_eligible && (!is_reported || is_attached(member)))
-            .filter(|member| self.nodes.as_ref().is_none_or(|nodes| nodes.contains(&member.name)))
-            .max_by_key(|member| (member.score(self.address), &member.name))
-            .map(|member| member.name.as_str())
+            .filter(|member| self.nodes.as_ref().is_none_or(|nodes| nodes.contains(&member.name)));
+        let own = candidates.clone().find(|member| member.name == node)?.score(self.address);
+        Some((candidates.filter(|other| (other.score(self.address), &*other.name) > (own, node)).count(), own))
     }
 }
 
@@ -99,6 +110,12 @@ mod tests {
 
     use super::*;
 
+    impl Balancer {
+        fn owner<'a>(&self, subnet: Ipv4Net, members: &'a [Member]) -> Option<&'a str> {
+            members.iter().map(|it| &*it.name).find(|name| matches!(self.rank(name, subnet, members), Some((0, _))))
+        }
+    }
+
     fn members(numbers: impl IntoIterator<Item = u8>) -> Vec<Member> {
         let member = |n| Member { name: format!("n{n}"), addresses: vec![[192, 0, 2, n].into()], is_eligible: true };
         numbers.into_iter().map(member).collect()
@@ -106,7 +123,7 @@ mod tests {
 
     fn owners(subnet: &str, members: &[Member]) -> Vec<Option<String>> {
         let subnet: Ipv4Net = subnet.parse().unwrap();
-        let balancers = subnet.hosts().map(|address| Balancer { address, ports: Vec::new(), nodes: None });
+        let balancers = subnet.hosts().map(|address| Balancer { address, ports: Vec::new(), nodes: None, version: 0 });
         balancers.map(|balancer| balancer.owner(subnet, members).map(str::to_owned)).collect()
     }
 

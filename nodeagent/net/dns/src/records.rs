@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use fairlead_client::typed::Cached;
-use fairlead_services::{IMPORT_LABEL, SOURCE_CLUSTER_LABEL};
+use fairlead_services::{IMPORT_LABEL, SOURCE_CLUSTER_LABEL, Unreachable};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::Service;
 use fairlead_typed::discovery_v1::EndpointSlice;
@@ -84,7 +84,14 @@ pub(crate) fn reverse_name(address: IpAddr) -> String {
     }
 }
 
-pub(crate) fn of_service(domain: &str, service: &Service, slices: &[Cached<EndpointSlice>]) -> Records {
+/// A headless Service's own name leaves out the unreachable endpoints while others remain. With `publishNotReadyAddresses` it
+/// does not, because peers find each other by it.
+pub(crate) fn of_service(
+    domain: &str,
+    service: &Service,
+    slices: &[Cached<EndpointSlice>],
+    unreachable: &Unreachable,
+) -> Records {
     let (mut records, spec) = (Records::default(), service.spec());
     let import = service.label(IMPORT_LABEL);
     let name = match import {
@@ -103,6 +110,10 @@ pub(crate) fn of_service(domain: &str, service: &Service, slices: &[Cached<Endpo
             records.add_port(&name, port.name(), port.protocol(), port.port(), &name);
         }
     }
+    let is_reachable = |ip: &str| ip.parse().is_ok_and(|ip: IpAddr| ip.is_ipv4() && !unreachable.contains(ip));
+    let mut endpoints = slices.iter().flat_map(|slice| slice.endpoints());
+    let may_avoid = !spec.publish_not_ready_addresses()
+        && endpoints.any(|it| it.conditions().ready() != Some(false) && it.addresses().iter().any(is_reachable));
     for slice in slices.iter().filter(|_| is_headless || import.is_none()) {
         // Host names repeat from cluster to cluster.
         let cluster = import.and(slice.label(SOURCE_CLUSTER_LABEL));
@@ -121,7 +132,7 @@ pub(crate) fn of_service(domain: &str, service: &Service, slices: &[Cached<Endpo
                 if import.is_none() && (is_headless || named.is_some()) {
                     records.add(&reverse_name(address), Record::Pointer(host.clone()));
                 }
-                if is_headless {
+                if is_headless && !(may_avoid && unreachable.contains(address)) {
                     records.add(&name, Record::Address(address));
                     for (port, number) in slice.ports().iter().filter_map(|port| Some((port, port.port()?))) {
                         let (port_name, protocol) = (port.name().unwrap_or(""), port.protocol().unwrap_or(""));
@@ -132,4 +143,26 @@ pub(crate) fn of_service(domain: &str, service: &Service, slices: &[Cached<Endpo
         }
     }
     records
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_harness::parse;
+
+    use super::*;
+
+    #[test]
+    fn a_headless_service_leaves_out_unreachable_endpoints_while_others_remain() {
+        let slice: EndpointSlice =
+            parse("addressType: IPv4\nendpoints: [{addresses: [10.1.1.2], hostname: a}, {addresses: [10.1.2.2]}]");
+        let count = |name: &str, spec: &str, last: u8| {
+            let service = parse(&format!("metadata: {{name: db, namespace: ns}}\nspec: {{clusterIP: None, {spec}}}"));
+            let unreachable = Unreachable::from_iter([[10, 1, 1, 0].into()..=[10, 1, last, 255].into()]);
+            of_service("test", &service, &[slice.clone().into()], &unreachable).0[name].len()
+        };
+        assert_eq!(count("db.ns.svc.test", "", 1), 1);
+        assert_eq!(count("a.db.ns.svc.test", "", 1), 1);
+        assert_eq!(count("db.ns.svc.test", "", 2), 2);
+        assert_eq!(count("db.ns.svc.test", "publishNotReadyAddresses: true", 1), 2);
+    }
 }

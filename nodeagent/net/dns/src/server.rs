@@ -1,6 +1,6 @@
 //! The UDP and TCP listeners, and the loop that keeps the zone equal to the informers' state.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use fairlead_client::cache::Key;
 use fairlead_client::controller::Context;
-use fairlead_services::{service_of, slices_of};
+use fairlead_services::{Unreachable, service_of, slices_of};
 use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::core_v1::Service;
 use fairlead_typed::discovery_v1::EndpointSlice;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -47,6 +48,7 @@ pub struct Server {
     domain: String,
     resolver: Arc<Resolver>,
     resolv_conf: Option<PathBuf>,
+    unreachable: watch::Receiver<Unreachable>,
 }
 
 impl Server {
@@ -75,7 +77,14 @@ impl Server {
         }
         let zone = Zone::new(&domain, addresses.iter().map(SocketAddr::ip));
         let resolver = Arc::new(Resolver::new(zone, Forwarder::new(upstreams, config.upstream_timeout)));
-        Ok(Server { sockets, addresses, own, domain, resolver, resolv_conf: config.resolv_conf })
+        let unreachable = watch::Sender::default().subscribe();
+        Ok(Server { sockets, addresses, own, domain, resolver, resolv_conf: config.resolv_conf, unreachable })
+    }
+
+    /// Leaves these addresses out of a headless Service's records while it has others.
+    #[must_use]
+    pub fn avoiding(self, unreachable: watch::Receiver<Unreachable>) -> Server {
+        Server { unreachable, ..self }
     }
 
     /// The addresses that it listens on, with the ports chosen for port 0.
@@ -94,8 +103,10 @@ impl Server {
         if let Some(file) = self.resolv_conf {
             tasks.spawn_boxed(follow_upstreams(file, self.own, self.resolver.clone()));
         }
-        let (zone, custom) =
-            (follow(context, &self.domain, &self.resolver), crate::custom::follow(context, &self.resolver));
+        let (zone, custom) = (
+            follow(context, &self.domain, &self.resolver, self.unreachable),
+            crate::custom::follow(context, &self.resolver),
+        );
         let nodes = crate::nodes::follow(context, &self.domain, &self.resolver);
         context.shutdown().run_until_cancelled(futures::future::join3(zone, custom, nodes)).await;
         tasks.shutdown().await;
@@ -137,29 +148,35 @@ async fn follow_upstreams(file: PathBuf, own: Vec<SocketAddr>, resolver: Arc<Res
     }
 }
 
-async fn follow(context: &Context, domain: &str, resolver: &Resolver) {
+async fn follow(context: &Context, domain: &str, resolver: &Resolver, mut changes: watch::Receiver<Unreachable>) {
     let (services, slices) = (context.informer::<Service>(), context.informer::<EndpointSlice>());
     futures::join!(services.synced(), slices.synced());
     let (mut service_changes, mut slice_changes) = (services.changes(None), slices.changes(None));
     let (services, slices) = (services.lister(), slices.lister());
-    let update = |key: &Key| {
-        let records = services
-            .get(key)
-            .map_or_else(Records::default, |service| records::of_service(domain, &service, &slices_of(&slices, key)));
+    let mut unreachable = changes.borrow_and_update().clone();
+    let update = |key: &Key, unreachable: &Unreachable| {
+        let records = services.get(key).map_or_else(Records::default, |service| {
+            records::of_service(domain, &service, &slices_of(&slices, key), unreachable)
+        });
         resolver.zone_mut().replace(key, records);
     };
     for service in services.list() {
-        update(&Key::of(&service));
+        update(&Key::of(&service), &unreachable);
         tokio::task::coop::consume_budget().await;
     }
     resolver.zone_mut().is_synced = true;
     loop {
         tokio::select! {
-            Some(delta) = service_changes.next() => update(&delta.key()),
+            Some(delta) = service_changes.next() => update(&delta.key(), &unreachable),
             Some(delta) = slice_changes.next() => {
                 let mut keys: Vec<_> = delta.states().filter_map(|slice| service_of(slice)).collect();
                 keys.dedup();
-                keys.iter().for_each(update);
+                keys.iter().for_each(|key| update(key, &unreachable));
+            }
+            Ok(()) = changes.changed() => {
+                let earlier = std::mem::replace(&mut unreachable, changes.borrow_and_update().clone());
+                let keys = BTreeSet::from_iter(unreachable.affected_services(&earlier, &slices));
+                keys.iter().for_each(|key| update(key, &unreachable));
             }
             else => return,
         }

@@ -1,6 +1,6 @@
 //! The endpoints behind each Service port that a route names. They change in place, without compiling routes again.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -8,11 +8,12 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockRea
 
 use fairlead_client::cache::Key;
 use fairlead_client::typed::Lister;
-use fairlead_services::slices_of;
+use fairlead_services::{Unreachable, slices_of};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Service, ServicePort};
 use fairlead_typed::discovery_v1::EndpointSlice;
 use sha2::{Digest as _, Sha256};
+use tokio_util::sync::CancellationToken;
 
 use crate::annotations;
 
@@ -37,7 +38,10 @@ impl fmt::Display for PortName {
 
 #[derive(Debug, Default)]
 struct Endpoints {
+    /// Sorted, unless the backend is fixed.
     addresses: Vec<SocketAddr>,
+    /// The endpoints that this node cannot reach, if it reaches another.
+    avoided: Vec<SocketAddr>,
     is_http2: bool,
     by_token: OnceLock<HashMap<u64, SocketAddr>>,
 }
@@ -53,13 +57,43 @@ pub(crate) struct Backend {
     port: PortName,
     endpoints: RwLock<Endpoints>,
     turn: AtomicUsize,
+    /// For each endpoint that was connected to. It is cancelled when the endpoint is avoided.
+    connections: Mutex<HashMap<SocketAddr, CancellationToken>>,
 }
 
 impl Backend {
     /// A server outside the cluster.
     pub(crate) fn fixed(addresses: Vec<SocketAddr>) -> Backend {
-        let endpoints = RwLock::new(Endpoints { addresses, ..Endpoints::default() });
-        Backend { port: PortName::Number(0), endpoints, turn: AtomicUsize::new(0) }
+        Backend::new(PortName::Number(0), Endpoints { addresses, ..Endpoints::default() })
+    }
+
+    fn new(port: PortName, endpoints: Endpoints) -> Backend {
+        Backend { port, endpoints: RwLock::new(endpoints), turn: AtomicUsize::new(0), connections: Mutex::default() }
+    }
+
+    fn set_endpoints(&self, new: Endpoints) {
+        let mut endpoints = self.endpoints.write().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        new.avoided.iter().filter_map(|address| connections.get(address)).for_each(CancellationToken::cancel);
+        connections.retain(|address, _| new.addresses.binary_search(address).is_ok());
+        *endpoints = new;
+    }
+
+    /// For a new connection to an endpoint. It is cancelled once the endpoint is avoided as unreachable.
+    pub(crate) fn cancellation(&self, address: SocketAddr) -> CancellationToken {
+        let endpoints = self.endpoints();
+        if endpoints.avoided.contains(&address) {
+            let cancelled = CancellationToken::new();
+            cancelled.cancel();
+            return cancelled;
+        }
+        self.connections.lock().unwrap_or_else(PoisonError::into_inner).entry(address).or_default().child_token()
+    }
+
+    /// Whether new requests go to other endpoints only.
+    pub(crate) fn has_replaced(&self, address: SocketAddr) -> bool {
+        let addresses = &self.endpoints().addresses;
+        !addresses.is_empty() && !addresses.contains(&address)
     }
 
     fn endpoints(&self) -> RwLockReadGuard<'_, Endpoints> {
@@ -90,6 +124,7 @@ pub(crate) struct Backends {
     pub(crate) services: Lister<Service>,
     slices: Lister<EndpointSlice>,
     used: Mutex<HashMap<Key, Vec<Weak<Backend>>>>,
+    unreachable: Mutex<Unreachable>,
 }
 
 fn find_port<'s>(service: &'s Service, wanted: &PortName) -> Option<&'s ServicePort> {
@@ -107,7 +142,20 @@ fn expects_tls(service: &Service, port: &ServicePort) -> bool {
 
 impl Backends {
     pub(crate) fn new(services: Lister<Service>, slices: Lister<EndpointSlice>) -> Backends {
-        Backends { services, slices, used: Mutex::default() }
+        Backends { services, slices, used: Mutex::default(), unreachable: Mutex::default() }
+    }
+
+    fn unreachable(&self) -> MutexGuard<'_, Unreachable> {
+        self.unreachable.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_unreachable(&self, new: Unreachable) {
+        let old = std::mem::replace(&mut *self.unreachable(), new.clone());
+        if old != new {
+            HashSet::<Key>::from_iter(new.affected_services(&old, &self.slices))
+                .iter()
+                .for_each(|key| _ = self.refresh(key));
+        }
     }
 
     fn used(&self) -> MutexGuard<'_, HashMap<Key, Vec<Weak<Backend>>>> {
@@ -131,8 +179,8 @@ impl Backends {
         }
         annotations::check(&service).map_err(|problem| format!("Service {key}: {problem}"))?;
         Ok(known.iter().filter_map(Weak::upgrade).find(|backend| backend.port == port).unwrap_or_else(|| {
-            let endpoints = RwLock::new(self.endpoints(key, &port).unwrap_or_default());
-            let backend = Arc::new(Backend { port, endpoints, turn: AtomicUsize::new(0) });
+            let endpoints = self.endpoints(key, &port).unwrap_or_default();
+            let backend = Arc::new(Backend::new(port, endpoints));
             known.push(Arc::downgrade(&backend));
             backend
         }))
@@ -147,8 +195,7 @@ impl Backends {
     pub(crate) fn refresh(&self, key: &Key) -> bool {
         let used = self.used();
         for backend in used.get(key).into_iter().flatten().filter_map(Weak::upgrade) {
-            let endpoints = self.endpoints(key, &backend.port).unwrap_or_default();
-            *backend.endpoints.write().unwrap_or_else(PoisonError::into_inner) = endpoints;
+            backend.set_endpoints(self.endpoints(key, &backend.port).unwrap_or_default());
         }
         used.contains_key(key)
     }
@@ -161,7 +208,7 @@ impl Backends {
         });
     }
 
-    /// The ready endpoints or, if there are none, those that still serve while they terminate.
+    /// The ready endpoints or, if there are none, those that still serve while they terminate. Unreachable ones come last.
     fn endpoints(&self, key: &Key, port: &PortName) -> Option<Endpoints> {
         let service = self.services.get(key)?;
         let (port, family) = (find_port(&service, port)?, service.spec().ip_families().first());
@@ -182,11 +229,19 @@ impl Backends {
                 }
             }
         }
+        let (unreachable, mut avoided) = (self.unreachable(), Vec::new());
+        let is_unreachable = |address: &SocketAddr| unreachable.contains(address.ip());
+        if !ready.iter().chain(&serving).all(is_unreachable) {
+            for addresses in [&mut ready, &mut serving] {
+                avoided.extend(addresses.extract_if(.., |address| is_unreachable(address)));
+            }
+        }
         let mut addresses = if ready.is_empty() { serving } else { ready };
         addresses.sort_unstable();
         addresses.dedup();
         Some(Endpoints {
             addresses,
+            avoided,
             is_http2: port.app_protocol() == Some("kubernetes.io/h2c"),
             by_token: OnceLock::new(),
         })

@@ -10,7 +10,7 @@ use fairlead_client::controller::Context;
 use fairlead_client::events::{Recorder, Severity};
 use fairlead_client::rest::{self, Client, ListOptions};
 use fairlead_client::typed::{Api, Cached, Delta};
-use fairlead_services::service_of;
+use fairlead_services::{Unreachable, service_of};
 use fairlead_typed::core_v1::{Node, Service};
 use fairlead_typed::discovery_v1::EndpointSlice;
 use fairlead_typed::networking_v1::{Ingress, IngressClass};
@@ -40,8 +40,20 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 ///
 /// # Errors
 /// If the ports in `config` are invalid, or threads cannot be started.
-#[fairlead_task::compiled_once]
 pub async fn run(config: Config, context: &Context) -> Result<(), Error> {
+    run_avoiding(config, watch::Sender::default().subscribe(), context).await
+}
+
+/// Like [`run`]. While a Service has other endpoints, those at `unreachable` addresses get no request, and lose their connections.
+///
+/// # Errors
+/// As for [`run`].
+#[fairlead_task::compiled_once]
+pub async fn run_avoiding(
+    config: Config,
+    unreachable: watch::Receiver<Unreachable>,
+    context: &Context,
+) -> Result<(), Error> {
     if config.http_port == config.https_port || config.http_port == 0 || config.https_port == 0 {
         return Err(Error::Ports(config.http_port, config.https_port));
     }
@@ -88,6 +100,7 @@ pub async fn run(config: Config, context: &Context) -> Result<(), Error> {
         futures::join!(
             notify_of(routes, &changed),
             follow_backends(context, &backends, &changed),
+            follow_unreachable(unreachable, &backends),
             control.keep_applying(&changed, &updates),
             status::keep_writing(context.client(), latest),
         );
@@ -117,6 +130,16 @@ pub(crate) async fn notify_of(informers: Vec<Informer>, changed: &Notify) {
         }
     };
     join_all(informers.iter().map(follow)).await;
+}
+
+async fn follow_unreachable(mut unreachable: watch::Receiver<Unreachable>, backends: &Backends) {
+    loop {
+        let current = unreachable.borrow_and_update().clone();
+        backends.set_unreachable(current);
+        if unreachable.changed().await.is_err() {
+            return;
+        }
+    }
 }
 
 /// Keeps endpoints current, and reports the changes of Services and Nodes that matter to routes or status.

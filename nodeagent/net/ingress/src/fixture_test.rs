@@ -16,6 +16,7 @@ use fairlead_client::fake;
 use fairlead_client::rest::Resource;
 use fairlead_client::typed::resource;
 use fairlead_http::{Body, Stream, client, server};
+use fairlead_services::Unreachable;
 use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::Kind;
 use fairlead_typed::core_v1::{ConfigMap, Event, Namespace, Node, Secret, Service};
@@ -29,6 +30,7 @@ use hyper_util::rt::TokioIo;
 use rustls::RootCertStore;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
@@ -68,6 +70,7 @@ pub(crate) fn unused_loopback() -> Ipv4Addr {
 pub(crate) struct Proxy {
     pub(crate) ip: Ipv4Addr,
     pub(crate) stop: CancellationToken,
+    pub(crate) unreachable: watch::Sender<Unreachable>,
     pub(crate) task: JoinHandle<Result<(), Error>>,
 }
 
@@ -173,7 +176,9 @@ impl Cluster {
             Config { address: ip.into(), http_port: HTTP, https_port: HTTPS, workers: 1, ..Config::new(node) };
         adjust(&mut config);
         let context = Context::new(self.0.client(1), stop.clone());
-        Proxy { ip, stop, task: fairlead_task::spawn(async move { crate::run(config, &context).await }) }
+        let (unreachable, avoided) = watch::channel(Unreachable::default());
+        let task = fairlead_task::spawn(async move { crate::run_avoiding(config, avoided, &context).await });
+        Proxy { ip, stop, unreachable, task }
     }
 }
 

@@ -27,7 +27,7 @@ mod table;
 mod transport;
 
 pub use config::{CLASS, CONTROLLER, Config, Error};
-pub use control::run;
+pub use control::{run, run_avoiding};
 pub use gateway::keep_gateway_services;
 pub use ingress::is_ours;
 pub use nginx::password_secret;
@@ -46,3 +46,5 @@ mod nginx_test;
 mod protection_test;
 #[cfg(test)]
 mod route_kinds_test;
+#[cfg(test)]
+mod unreachable_test;

@@ -10,6 +10,7 @@ use fairlead_client::controller::Context;
 use fairlead_harness::{Cluster, parse};
 use fairlead_nft::Protocol::{self, Tcp, Udp};
 use fairlead_nft::lab::{Namespace, Outcome, PATIENCE, eventually};
+use fairlead_services::Unreachable;
 use fairlead_typed::core_v1::{Node, Service};
 use fairlead_typed::discovery_v1::{Endpoint, EndpointSlice};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -37,6 +38,7 @@ struct Lab {
     _others: [Namespace; 2],
     running: Option<(CancellationToken, JoinHandle<()>, watch::Receiver<Health>)>,
     markers: u8,
+    unreachable: watch::Sender<Unreachable>,
 }
 
 fn config() -> Config {
@@ -80,7 +82,17 @@ impl Lab {
         cluster.create(parse::<Node>(
             "metadata: {name: here}\nstatus: {addresses: [{type: InternalIP, address: 198.18.0.1}]}",
         ));
-        Lab { cluster, node, a, pod: client, outside, _others: [b, far], running: None, markers: 0 }
+        Lab {
+            cluster,
+            node,
+            a,
+            pod: client,
+            outside,
+            _others: [b, far],
+            running: None,
+            markers: 0,
+            unreachable: watch::Sender::default(),
+        }
     }
 
     async fn started(config: Config) -> Lab {
@@ -92,7 +104,7 @@ impl Lab {
 
     fn start(&mut self, config: Config) {
         let context = Context::new(self.cluster.client(), CancellationToken::new());
-        let proxy = Proxy::new(config, &context);
+        let proxy = Proxy::new(config, &context).avoiding(self.unreachable.subscribe());
         let health = proxy.health.subscribe();
         self.running = Some((context.shutdown().clone(), fairlead_task::spawn(proxy.run()), health));
     }
@@ -437,4 +449,36 @@ async fn a_health_check_port_stays_open_when_the_node_changes() {
     assert_eq!(health().await, "");
     assert_eq!(listener_inode(&lab.node, 30999), listener, "the port was closed and opened again");
     assert_eq!(lab.cluster.events(), [""; 0]);
+}
+
+#[tokio::test]
+async fn an_unreachable_endpoint_is_avoided_while_another_remains_and_loses_its_flows() {
+    fairlead_nft::skip_without_root!();
+    let mut lab = Lab::started(config()).await;
+    lab.web("", &[FAR]).await;
+    let (service, node_port) = ("10.0.0.10:80", "198.18.0.1:30080");
+    assert_eq!(request(&lab.pod, Udp, 4000, service).await, "far from 100.64.0.9");
+    let socket = lab.pod.inside(tokio::net::TcpSocket::new_v4).unwrap();
+    let mut established = socket.connect(service.parse().unwrap()).await.unwrap();
+    lab.unreachable.send_replace(Unreachable::from_iter([[100, 64, 1, 0].into()..=[100, 64, 1, 255].into()]));
+    lab.settle().await;
+    assert_eq!(outcomes(&lab.pod, service).await, ["far from 100.64.0.9"], "there is no other");
+
+    let far = lab.unreachable.send_replace(Unreachable::default());
+    lab.node.shell("ip route replace blackhole 100.64.1.2");
+    let stuck = [(&lab.pod, service), (&lab.outside, node_port)];
+    let stuck = stuck.map(|(from, to)| fairlead_task::spawn(from.request(Tcp, 0, to.parse().unwrap(), PATIENCE)));
+    lab.set_endpoints(&[A, FAR]).await;
+    lab.unreachable.send_replace(far);
+    for (request, expected) in stuck.into_iter().zip(["a from 100.64.0.9", "a from 198.18.0.1"]) {
+        assert_eq!(describe(request.await.unwrap()), expected);
+    }
+    eventually("the connection is reset", async || established.write_all(b"?").await.is_err()).await;
+    assert_eq!(request(&lab.pod, Udp, 4000, service).await, "a from 100.64.0.9");
+    assert_eq!(outcomes(&lab.outside, node_port).await, ["a from 198.18.0.1"]);
+
+    lab.node.shell("ip route replace 100.64.1.2 dev to-far");
+    lab.unreachable.send_replace(Unreachable::default());
+    lab.settle().await;
+    assert_eq!(outcomes(&lab.pod, service).await, ["a from 100.64.0.9", "far from 100.64.0.9"]);
 }

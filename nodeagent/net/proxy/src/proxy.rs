@@ -13,7 +13,7 @@ use fairlead_client::events::{Recorder, Severity};
 use fairlead_client::rest::Selection;
 use fairlead_client::typed::{Changes, Delta, Informer};
 use fairlead_nft::Commit;
-use fairlead_services::{service_of, slices_of};
+use fairlead_services::{Unreachable, service_of, slices_of};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Node, Service};
 use fairlead_typed::discovery_v1::EndpointSlice;
@@ -70,6 +70,9 @@ pub struct Proxy {
     dirty: BTreeSet<Key>,
     /// When the changes behind the waiting EndpointSlices happened.
     triggers: Vec<Timestamp>,
+    unreachable: watch::Receiver<Unreachable>,
+    /// The value of `unreachable` that the plans are made with.
+    avoided: Unreachable,
 }
 
 impl Proxy {
@@ -93,7 +96,15 @@ impl Proxy {
             metrics: Metrics::new(registry),
             dirty: BTreeSet::new(),
             triggers: Vec::new(),
+            unreachable: watch::Sender::default().subscribe(),
+            avoided: Unreachable::default(),
         }
+    }
+
+    /// Makes the proxy avoid the endpoints at these addresses while their Service has others, and end the flows to them.
+    #[must_use]
+    pub fn avoiding(self, unreachable: watch::Receiver<Unreachable>) -> Proxy {
+        Proxy { unreachable, ..self }
     }
 
     /// Follows the proxy's state.
@@ -134,6 +145,7 @@ impl Proxy {
                 Some(delta) = services.next() => self.service_changed(&delta),
                 Some(delta) = slices.next() => self.slice_changed(&delta),
                 Some(_) = node.next() => {}
+                Ok(()) = self.unreachable.changed() => {}
             }
         }
     }
@@ -168,17 +180,27 @@ impl Proxy {
         }
     }
 
+    fn read_unreachable(&mut self) {
+        if *self.unreachable.borrow_and_update() != self.avoided {
+            let now = self.unreachable.borrow().clone();
+            self.dirty.extend(now.affected_services(&self.avoided, &self.slices.lister()));
+            self.avoided = now;
+        }
+    }
+
     async fn sync(&mut self) -> bool {
         let (started, sync_period) = (Instant::now(), self.state.host.config.sync_period);
         self.read_node();
+        self.read_unreachable();
         self.health.send_modify(|health| health.queue(sync_period));
         if !self.dirty.is_empty() {
             self.metrics.last_queued.set(seconds(clock::now()));
         }
         let (services, slices) = (self.services.lister(), self.slices.lister());
         for key in std::mem::take(&mut self.dirty) {
-            let plan =
-                services.get(&key).and_then(|service| Plan::new(&self.state.host, &service, &slices_of(&slices, &key)));
+            let plan = services
+                .get(&key)
+                .and_then(|service| Plan::new(&self.state.host, &service, &slices_of(&slices, &key), &self.avoided));
             let problems = self.state.set(&key, plan);
             self.report("FailedToProxy", problems);
             tokio::task::coop::consume_budget().await;
@@ -211,7 +233,7 @@ impl Proxy {
         if !self.state.suspects.is_empty() {
             match flows::delete_stale(std::mem::take(&mut self.state.suspects)).await {
                 Ok(deleted) => self.metrics.deleted_flows.inc_by(deleted as u64),
-                Err(error) => tracing::warn!(%error, "cannot delete stale UDP flows from conntrack"),
+                Err(error) => tracing::warn!(%error, "cannot delete stale flows from conntrack"),
             }
         }
     }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use fairlead_client::typed::Cached;
 use fairlead_nft::{Family, Protocol};
+use fairlead_services::Unreachable;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Node, PortStatus, Service, ServicePort};
 use fairlead_typed::discovery_v1::{Endpoint, EndpointSlice};
@@ -118,6 +119,8 @@ pub(crate) struct Backends {
     pub(crate) local: Vec<SocketAddr>,
     /// Those that existing UDP flows may keep.
     pub(crate) serving: Vec<SocketAddr>,
+    /// Those that this node cannot reach, if it reaches another. They are in none of the lists above.
+    pub(crate) avoided: Vec<SocketAddr>,
     /// Those that can be their own client on this node.
     pub(crate) hairpin: Vec<IpAddr>,
     /// With session affinity: a string that identifies the port, and the timeout in seconds.
@@ -146,7 +149,12 @@ fn port_number(number: i64) -> Option<u16> {
 
 impl Plan {
     /// `None` for a Service that is not this proxy's: headless, `ExternalName`, or labelled for another.
-    pub(crate) fn new(host: &Host, service: &Service, slices: &[Cached<EndpointSlice>]) -> Option<Plan> {
+    pub(crate) fn new(
+        host: &Host,
+        service: &Service,
+        slices: &[Cached<EndpointSlice>],
+        unreachable: &Unreachable,
+    ) -> Option<Plan> {
         let spec = service.spec();
         if service.label(PROXY_NAME_LABEL).is_some() || matches!(spec.cluster_ip(), "" | "None") {
             return None;
@@ -176,13 +184,17 @@ impl Plan {
             let balancer_ips = plan.addresses("load balancer IP", accepting.map(|each| each.ip()));
             for cluster_ip in plan.cluster_ips.clone() {
                 let family = Family::of(cluster_ip);
-                let candidates = plan.candidates(host, family, service_port, slices);
+                let mut candidates = plan.candidates(host, family, service_port, slices);
                 all.extend(candidates.iter().map(|each| each.address.ip()));
                 ready_here.extend(
                     candidates.iter().filter(|each| each.is_ready && each.is_local).map(|each| each.address.ip()),
                 );
-                let backends =
-                    Arc::new(Backends { affinity: affinity(service, service_port), ..select(host, &candidates) });
+                let avoided = take_unreachable(&mut candidates, unreachable);
+                let backends = Arc::new(Backends {
+                    affinity: affinity(service, service_port),
+                    avoided,
+                    ..select(host, &candidates)
+                });
                 let claims = std::iter::once((Role::ClusterIp, Some(cluster_ip), port))
                     .chain(port_number(service_port.node_port()).map(|port| (Role::NodePort, None, port)))
                     .chain(balancer_ips.iter().map(|ip| (Role::LoadBalancer, Some(*ip), port)))
@@ -299,6 +311,13 @@ fn allowed_sources(host: &Host, ranges: &[IpNet], balancer: IpAddr) -> Vec<IpNet
     networks(Family::of(balancer), ranges.into_iter().chain(includes_node.then(|| balancer.into())))
 }
 
+/// Removes the unreachable endpoints and returns them, unless no other one serves.
+fn take_unreachable(candidates: &mut Vec<Candidate<'_>>, unreachable: &Unreachable) -> Vec<SocketAddr> {
+    let is_unreachable = |each: &Candidate<'_>| !each.is_local && unreachable.contains(each.address.ip());
+    let has_other = candidates.iter().any(|each| (each.is_ready || each.is_draining) && !is_unreachable(each));
+    candidates.extract_if(.., |each| has_other && is_unreachable(each)).map(|each| each.address).collect()
+}
+
 /// Ready endpoints are preferred to terminating ones, and topology hints narrow the ready ones.
 fn select(host: &Host, candidates: &[Candidate<'_>]) -> Backends {
     let all = |is_wanted: &dyn Fn(&Candidate<'_>) -> bool| -> Vec<SocketAddr> {
@@ -324,6 +343,6 @@ fn select(host: &Host, candidates: &[Candidate<'_>]) -> Backends {
         local: first(vec![all(&|each| each.is_local && each.is_ready), all(&|each| each.is_local && each.is_draining)]),
         serving: all(&|each| each.is_ready || each.is_draining),
         hairpin: candidates.iter().filter(may_be_here).map(|each| each.address.ip()).collect(),
-        affinity: None,
+        ..Backends::default()
     }
 }

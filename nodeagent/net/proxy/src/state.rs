@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use fairlead_client::cache::Key;
-use fairlead_nft::{Protocol, Table};
+use fairlead_nft::Table;
 
-use crate::flows::Suspects;
+use crate::flows::{Stale, Suspects};
 use crate::service::{Address, Frontend, Host, Plan, Role};
 use crate::{TABLE, rules};
 
@@ -19,7 +19,7 @@ type Rank = (Role, i64, Key);
 pub(crate) struct State {
     pub(crate) host: Host,
     pub(crate) table: Table,
-    /// The UDP addresses whose endpoints changed.
+    /// The addresses whose flows may lead to an endpoint that they must leave.
     pub(crate) suspects: Suspects,
     /// The Service and its number of ready local endpoints, for each `healthCheckNodePort`.
     pub(crate) health_checks: BTreeMap<(u16, Key), usize>,
@@ -78,9 +78,12 @@ impl State {
             if owner == old_owner {
                 continue;
             }
-            let serving = |owner: &Option<Frontend>| owner.as_ref().map(|owner| owner.backends.serving.clone());
-            if address.protocol == Protocol::Udp && serving(&owner) != serving(&old_owner) {
-                self.suspects.insert(*address, serving(&owner));
+            let stale = Stale::of(address.protocol, owner.as_ref());
+            if stale != Stale::of(address.protocol, old_owner.as_ref()) {
+                match stale {
+                    Some(stale) => self.suspects.insert(*address, stale),
+                    None => self.suspects.remove(address),
+                };
             }
             for item in old_owner.iter().flat_map(|frontend| rules::frontend(&self.host, frontend)) {
                 self.table.remove(&item);
@@ -121,10 +124,10 @@ impl State {
         self.plans.insert(key.clone(), plan);
     }
 
-    /// Suspects every UDP address, for when the kernel may have been without rules.
+    /// Suspects every address, for when the kernel may have been without rules.
     pub(crate) fn suspect_all(&mut self) {
-        for (address, claims) in self.claims.iter().filter(|(address, _)| address.protocol == Protocol::Udp) {
-            self.suspects.insert(*address, claims.values().next().map(|owner| owner.backends.serving.clone()));
+        for (address, claims) in &self.claims {
+            self.suspects.extend(Stale::of(address.protocol, claims.values().next()).map(|stale| (*address, stale)));
         }
     }
 }

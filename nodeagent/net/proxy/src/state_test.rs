@@ -25,7 +25,7 @@ fn host(pod_traffic: PodTraffic) -> Host {
 }
 
 fn plan(host: &Host, (service, slice): &(Service, EndpointSlice)) -> Option<Plan> {
-    Plan::new(host, service, &[slice.clone().into()])
+    Plan::new(host, service, &[slice.clone().into()], &Default::default())
 }
 
 /// Values come from small pools, so that Services collide. Some would not pass validation.
@@ -181,7 +181,7 @@ fn a_load_balancer_that_lists_its_ports_has_no_others() {
         "spec: {clusterIP: 10.0.0.1, ports: [{port: 80}, {port: 6443}]}\n\
          status: {loadBalancer: {ingress: [{ip: 192.0.2.1, ports: [{port: 80, protocol: TCP}]}]}}",
     );
-    let plan = Plan::new(&host(PodTraffic::ClusterCidrs), &service, &[]).unwrap();
+    let plan = Plan::new(&host(PodTraffic::ClusterCidrs), &service, &[], &Default::default()).unwrap();
     let outer = plan.frontends.iter().filter(|it| it.role == crate::service::Role::LoadBalancer);
     assert_eq!(Vec::from_iter(outer.map(|it| it.address.port)), [80]);
 }

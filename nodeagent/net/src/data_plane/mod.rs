@@ -79,6 +79,9 @@ pub struct Spec {
     ingress: Option<Ingress>,
     /// The node's address, with the IPIP backend.
     ipip: Option<Ipv4Addr>,
+    /// How other nodes are probed, if a part avoids unreachable endpoints.
+    #[serde(default)]
+    probes: Option<crate::reachability::Config>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

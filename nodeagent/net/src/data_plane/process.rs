@@ -6,6 +6,7 @@ use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use fairlead_balancer::Failover;
 use fairlead_client::controller::Context;
 use fairlead_client::rest::{self, Client, Options, chain};
 use fairlead_cni::netlink::{LOOPBACK, Netlink};
@@ -22,12 +23,14 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::Spec;
 use super::control::{self, Process, Report};
 use super::dns_port::{self, Translation};
 use crate::network::spawned;
 use crate::problems::{CHECK_INTERVAL, Problems};
+use crate::reachability::Reachability;
 use crate::{DNS_ADDRESS, Status};
 
 /// On the socket. More wait in the kernel's queue.
@@ -46,7 +49,8 @@ pub async fn run(spec: &Spec, log_error: Option<String>, shutdown: CancellationT
     let (config, text) = (spec.access.load()?, spec.text()?);
     let user_agent = concat!("kubelet/fairlead-", env!("CARGO_PKG_VERSION"), " dataplane").to_owned();
     let options = Options { user_agent, rate: spec.access.rate as f32, burst: spec.access.burst, ..Options::default() };
-    let client = Client::new(config.clone(), options).map_err(|error| chain(&error)).during("set up a client")?;
+    let (balanced, _balancer) = balance(spec, &config)?;
+    let client = Client::new(balanced, options).map_err(|error| chain(&error)).during("set up a client")?;
     let context = Context::new(client.clone(), shutdown.clone());
     let taken = shutdown.run_until_cancelled(take_over(spec, &context)).await;
     let Some(listener) = taken.transpose()?.flatten() else { return Ok(()) };
@@ -62,18 +66,34 @@ pub async fn run(spec: &Spec, log_error: Option<String>, shutdown: CancellationT
         has_old_kubeconfig: has_changed(spec, &config),
         ..Report::default()
     });
+    let reachability = Reachability::default();
+    let probe = async {
+        if let Some(config) = spec.probes {
+            shutdown.run_until_cancelled(reachability.run(config, &context, None, &problems)).await;
+        }
+    };
     // The socket is released after the DNS port and the TUN device, which a successor then finds free.
     let exclusive = async {
         let relay = shutdown.run_until_cancelled(run_relay(spec, &problems));
         tokio::select! {
-            _ = async { tokio::join!(run_dns(spec, &context, &problems), relay, shutdown.cancelled()) } => {}
+            _ = async { tokio::join!(run_dns(spec, &context, &reachability, &problems), relay, shutdown.cancelled()) } => {}
             _ = async { tokio::join!(accept, follow_certificate(spec, &client)) } => {}
         }
     };
-    tokio::join!(run_ingress(spec, &context, &problems), exclusive);
+    tokio::join!(run_ingress(spec, &context, &reachability, &problems), exclusive, probe);
     // To their clients, closed connections mean that the process has exited.
     clients.detach_all();
     Ok(())
+}
+
+/// With a list of servers, the process chooses one by itself, and so follows changes while its agent is stopped.
+fn balance(spec: &Spec, config: &rest::Config) -> Result<(rest::Config, Option<AbortOnDropHandle<()>>)> {
+    let Some(failover) = Failover::beside(&spec.access.kubeconfig).map_err(fairlead_cni::Error)? else {
+        return Ok((config.clone(), None));
+    };
+    let (balanced, config) = (failover.redirect(config.clone()), config.clone());
+    let task = fairlead_task::spawn(async move { failover.run(&|| config.clone()).await });
+    Ok((balanced, Some(AbortOnDropHandle::new(task))))
 }
 
 fn has_changed(spec: &Spec, config: &rest::Config) -> bool {
@@ -182,7 +202,7 @@ async fn run_relay(spec: &Spec, problems: &Problems<'_>) {
 }
 
 /// Returns at shutdown, with its sockets closed.
-async fn run_dns(spec: &Spec, context: &Context, problems: &Problems<'_>) {
+async fn run_dns(spec: &Spec, context: &Context, reachability: &Reachability, problems: &Problems<'_>) {
     let Some(dns) = &spec.dns else { return };
     let add_address = || async { Netlink::connect()?.add_address(LOOPBACK, IpAddr::from(DNS_ADDRESS).into()).await };
     let check = async |mut translation: Option<Translation>| {
@@ -215,7 +235,7 @@ async fn run_dns(spec: &Spec, context: &Context, problems: &Problems<'_>) {
         server.map(|server| (server, translated.is_ok().then_some(translation)))
     };
     if let Some((server, translation)) = context.shutdown().run_until_cancelled(problems.retry("dns", listen)).await {
-        let context = context.clone();
+        let (context, server) = (context.clone(), server.avoiding(reachability.addresses.subscribe()));
         tokio::select! {
             () = spawned(async move { server.run(&context).await }) => {}
             never = check(translation) => never,
@@ -225,7 +245,7 @@ async fn run_dns(spec: &Spec, context: &Context, problems: &Problems<'_>) {
 }
 
 /// Returns after shutdown, once its requests have finished.
-async fn run_ingress(spec: &Spec, context: &Context, problems: &Problems<'_>) {
+async fn run_ingress(spec: &Spec, context: &Context, reachability: &Reachability, problems: &Problems<'_>) {
     let Some(ingress) = &spec.ingress else { return };
     let run = || async {
         if context.shutdown().is_cancelled() {
@@ -235,7 +255,8 @@ async fn run_ingress(spec: &Spec, context: &Context, problems: &Problems<'_>) {
         (config.address, config.http_port, config.https_port) =
             (ingress.address, ingress.http_port, ingress.https_port);
         config.trusted_proxies = ingress.trusted_proxies.iter().filter_map(|range| range.parse().ok()).collect();
-        spawned(async move { fairlead_ingress::run(config, &context).await }).await
+        let unreachable = reachability.addresses.subscribe();
+        spawned(async move { fairlead_ingress::run_avoiding(config, unreachable, &context).await }).await
     };
     problems.retry("ingress", run).await;
 }

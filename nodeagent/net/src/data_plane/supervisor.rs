@@ -53,8 +53,16 @@ impl Supervisor {
     }
 
     /// Keeps the process running; or, if nothing needs it, ends an earlier one and returns. `address` is the node's.
-    pub(crate) async fn run(&self, settings: &Settings, options: &Options, address: Ipv4Addr, problems: &Problems<'_>) {
+    pub(crate) async fn run(
+        &self,
+        settings: &Settings,
+        options: &Options,
+        address: Ipv4Addr,
+        probes: crate::reachability::Config,
+        problems: &Problems<'_>,
+    ) {
         let spec = problems.retry(PART, || async { self.spec(settings, options, address, problems) }).await;
+        let spec = Spec { probes: (spec.dns.is_some() || spec.ingress.is_some()).then_some(probes), ..spec };
         if spec.dns.is_none() {
             // A process that was killed has left them.
             super::dns_port::remove().await;
@@ -92,7 +100,7 @@ impl Supervisor {
             trusted_proxies: options.trusted_proxies.iter().map(ToString::to_string).collect(),
         });
         let ipip = (settings.backend == Backend::Ipip).then_some(address);
-        Ok(Spec { log, binary, access, node: problems.node.to_owned(), dns, ingress, ipip })
+        Ok(Spec { log, binary, access, node: problems.node.to_owned(), dns, ingress, ipip, probes: None })
     }
 
     /// Adopts or starts one process, and returns how it has ended.

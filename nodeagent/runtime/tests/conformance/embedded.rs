@@ -324,3 +324,15 @@ pub(crate) async fn nothing_is_left(f: Fixture) {
         assert_eq!(fs::read_dir(&path).unwrap().count(), 0, "{path:?}");
     }
 }
+
+pub(crate) async fn addresses_are_not_reused_after_a_restart(f: Fixture) {
+    let (directory, mut addresses) = (f.volume("").0, Vec::new());
+    for _ in 0..2 {
+        let runtime = open_embedded(&directory).await;
+        runtime.set_pod_cidrs("100.64.3.0/24").await.unwrap();
+        let sandbox = runtime.run_sandbox(&f.pod_config(), "").await.unwrap();
+        addresses.push(runtime.sandbox_status(&sandbox).await.unwrap().network.unwrap().ip);
+        runtime.remove_all().await.unwrap();
+    }
+    assert_eq!(addresses, ["100.64.3.2", "100.64.3.3"]);
+}

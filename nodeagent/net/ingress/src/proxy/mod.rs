@@ -3,12 +3,14 @@
 //! Each worker is a thread with its own runtime and pool, so a request never moves between threads. Connections are handed to
 //! the workers in turn.
 
+mod abortable;
 mod body;
 mod connection;
 pub(crate) mod escape;
 mod forward;
 mod frames;
 pub(crate) mod headers;
+mod identity;
 mod policy;
 mod pool;
 mod ports;

@@ -4,7 +4,8 @@
 //! limit of streams, which one stalled client can use up.
 //!
 //! A request of which nothing was sent is tried on another connection, whatever its method. One that may have arrived is
-//! repeated only if it is idempotent and has no body.
+//! repeated only if it is idempotent and has no body. A connection to an endpoint that is avoided as unreachable fails, so the
+//! same rules apply to its request.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,15 +14,16 @@ use std::time::Duration;
 
 use fairlead_http::client::{self, Driver, Http1Sender, Http2Sender};
 use fairlead_http::{Body, Stream};
+use futures::future::Either;
 use http::{Request, Response, StatusCode, Version};
 use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustc_hash::FxHashMap;
-use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::abortable::{self, Abortable};
 use super::connection::HEAD_MAX;
 use crate::backend::Backend;
 use crate::transport::Transport;
@@ -29,6 +31,9 @@ use crate::transport::Transport;
 /// Longer than the first retransmission of a SYN.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a waiting request checks whether its endpoint was removed, and then whether that still exists.
+const REMOVAL_INTERVAL: Duration = Duration::from_secs(1);
+const EXISTENCE_INTERVAL: Duration = Duration::from_secs(5);
 const ATTEMPTS_MAX: usize = 8;
 /// How often a request that may have arrived is repeated. It might be what crashes the endpoints.
 const REPEATS_MAX: usize = 2;
@@ -170,17 +175,46 @@ impl Pool {
         })
     }
 
-    async fn dial(&self, address: SocketAddr, transport: &Transport, is_http2: bool) -> io::Result<Stream> {
-        let stream =
-            tokio::time::timeout(transport.connect_timeout.unwrap_or(CONNECT_TIMEOUT), TcpStream::connect(address))
-                .await??;
+    async fn dial(
+        &self,
+        backend: &Backend,
+        address: SocketAddr,
+        transport: &Transport,
+        is_http2: bool,
+    ) -> io::Result<Stream> {
+        let token = backend.cancellation(address);
+        let connect = tokio::time::timeout(
+            transport.connect_timeout.unwrap_or(CONNECT_TIMEOUT),
+            super::identity::connect(address),
+        );
+        let stream = token.run_until_cancelled(connect).await.ok_or_else(abortable::unreachable)???;
         stream.set_nodelay(true)?;
-        let mut stream: Stream = Box::new(stream);
+        let mut stream: Stream = Box::new(Abortable::new(stream, token));
         if let Some(tls) = &transport.tls {
             stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.connect(stream, address.ip(), is_http2)).await??;
         }
         self.state().unreachable.remove(&address);
         Ok(stream)
+    }
+
+    /// Returns once the endpoint has been removed and does not respond to a new connection. One that terminates gracefully
+    /// accepts or refuses that, and keeps its requests.
+    async fn vanished(&self, backend: &Backend, address: SocketAddr) {
+        loop {
+            tokio::time::sleep(REMOVAL_INTERVAL).await;
+            if backend.has_replaced(address)
+                && let Ok(permit) = self.permits.try_acquire()
+            {
+                let failure = Box::pin(self.dial(backend, address, &Transport::default(), false)).await.err();
+                if failure
+                    .is_some_and(|it| matches!(it.kind(), io::ErrorKind::TimedOut | io::ErrorKind::HostUnreachable))
+                {
+                    return;
+                }
+                drop(permit);
+                tokio::time::sleep(EXISTENCE_INTERVAL).await;
+            }
+        }
     }
 
     fn avoid(&self, address: SocketAddr, error: &io::Error) {
@@ -200,7 +234,7 @@ impl Pool {
         let (permit, mut tried) = (self.permit().ok()?, Vec::new());
         while tried.len() < ATTEMPTS_MAX {
             let address = backend.choose(&tried, |it| !self.state().unreachable.contains_key(it))?;
-            match self.dial(address, transport, false).await {
+            match self.dial(backend, address, transport, false).await {
                 Ok(stream) => return Some((stream, permit)),
                 Err(error) => self.avoid(address, &error),
             }
@@ -211,12 +245,13 @@ impl Pool {
 
     async fn connect(
         &self,
+        backend: &Backend,
         address: SocketAddr,
         transport: &Transport,
         is_http2: bool,
         permit: OwnedSemaphorePermit,
     ) -> io::Result<Link> {
-        let io = self.dial(address, transport, is_http2).await?;
+        let io = self.dial(backend, address, transport, is_http2).await?;
         if is_http2 {
             let mut builder = http2::Builder::new(TokioExecutor::new());
             // gRPC servers close connections that are pinged more often.
@@ -268,7 +303,7 @@ impl Pool {
             let was_pooled = pooled.is_some();
             let mut link = match pooled {
                 Some(link) => link,
-                None => match Box::pin(self.connect(address, transport, is_http2, self.permit()?)).await {
+                None => match Box::pin(self.connect(backend, address, transport, is_http2, self.permit()?)).await {
                     Ok(link) => link,
                     Err(error) => {
                         self.avoid(address, &error);
@@ -278,14 +313,19 @@ impl Pool {
                 },
             };
             let copy = (repeats > 0).then(|| copy_without_body(&request));
-            let result = match &mut link {
-                Link::Http1(connection) => connection.sender.try_send_request(request).await,
+            let exchange = match &mut link {
+                Link::Http1(connection) => Either::Left(connection.sender.try_send_request(request)),
                 Link::Http2(sender, last) => {
                     last.clone_from(&upload);
-                    sender.try_send_request(request).await
+                    Either::Right(sender.try_send_request(request))
                 }
             };
-            let mut error = match result {
+            let result = tokio::select! {
+                biased;
+                result = exchange => result.map_err(|mut error| error.take_message()),
+                () = self.vanished(backend, address), if repeats > 0 => Err(None),
+            };
+            let unsent = match result {
                 Ok(response) => {
                     return Ok((
                         response,
@@ -297,9 +337,9 @@ impl Pool {
                         },
                     ));
                 }
-                Err(error) => error,
+                Err(unsent) => unsent,
             };
-            request = match error.take_message() {
+            request = match unsent {
                 Some(unsent) => unsent,
                 None => {
                     let copy = copy.ok_or(StatusCode::BAD_GATEWAY)?;

@@ -166,6 +166,7 @@ impl Ports {
         let address = SocketAddr::new(self.shared.config.address, number);
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
         socket.set_reuseaddr(true)?;
+        super::identity::mark(&socket)?;
         socket.bind(address)?;
         let listener = socket.listen(BACKLOG)?;
         let builder = rustls::ServerConfig::builder_with_provider(Arc::new(fairlead_tls::provider()));

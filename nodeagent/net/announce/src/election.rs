@@ -1,0 +1,201 @@
+//! When this node takes and releases one address, by what it hears over ARP. No I/O and no clock.
+//!
+//! The caches rank the nodes, and the link shows whether the address is held. A node takes it only after probes that nothing has
+//! answered. The holder's kernel answers them, so a holder of an earlier release, or one whose agent is stopped, keeps its address.
+//!
+//! - The first in rank requests the address with each probe. A holder with a lower [`Priority`] releases it.
+//! - The next ones probe when the holder falls silent, and stand in for it, the later in rank the later.
+//! - The holder probes too. Of two holders the lower releases the address, and so does one whose rival gives no priority.
+//!
+//! Probes are counted and not timed, so a pause of this process moves nothing.
+
+use std::time::Duration;
+
+pub(crate) const TICK: Duration = Duration::from_millis(100);
+/// How many nodes watch an address.
+pub(crate) const WATCHERS: usize = 4;
+/// Between the holder's probes, and between its announcements.
+const HEARTBEAT_TICKS: u32 = 10;
+const ANNOUNCEMENTS: u32 = 3;
+/// The silence after which the first in rank probes, and that after which the others do.
+const QUIET_TICKS: [u32; 2] = [5, HEARTBEAT_TICKS + 2];
+/// The unanswered probes after which the first in rank takes an address that has no known holder.
+const MISSES_IF_FREE: u32 = 3;
+/// Those after which it takes any other, and how many more each further rank needs.
+const MISSES: u32 = 10;
+const MISSES_PER_RANK: u32 = 4;
+/// A conflict is over after this many ticks without the rival.
+const SETTLED_TICKS: u32 = 5;
+/// How long a rival may answer without giving its priority.
+const RIVAL_TICKS: u32 = 8;
+/// How many requests such a holder may ignore before it is reported. That outlasts the address of a stopped agent.
+const IGNORED_MAX: u32 = 60;
+
+/// Decides between two nodes. The newer cache wins, so that a node which has lost the apiservers gives way.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Priority {
+    /// The highest resource version of the Nodes.
+    pub(crate) nodes: u64,
+    /// That of the Service, and of its slices if they matter.
+    pub(crate) service: u64,
+    pub(crate) score: u64,
+}
+
+/// What is sent or heard about an address. All but an announcement are probes, which the holder's kernel answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Message {
+    Probe,
+    Request(Priority),
+    Holding(Priority),
+    Released,
+    /// An ARP packet in the address's name. It is sent as gratuitous ARP.
+    Announcement,
+}
+
+/// This node's position among those that may hold the address, from 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Standing {
+    pub(crate) rank: usize,
+    pub(crate) priority: Priority,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Waiting {
+    /// The ticks since the holder was heard; `None` if there is no known holder.
+    quiet: Option<u32>,
+    missed: u32,
+    /// The holder's answers since it last gave its priority.
+    ignored: u32,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Holding {
+    ticks: u32,
+    announcements: u32,
+    /// Whether it may keep the address although it is not the first in rank.
+    is_stand_in: bool,
+    must_release: bool,
+    conflict: Option<Conflict>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Conflict {
+    /// The ticks since the rival was heard, and since it gave its priority.
+    quiet: u32,
+    anonymous: u32,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Election {
+    holding: Option<Holding>,
+    waiting: Waiting,
+    /// Whether another holder was ever heard. On a link that passes no ARP between the nodes, none may stand in.
+    has_heard: bool,
+}
+
+impl Election {
+    /// Whether the kernel must have the address.
+    pub(crate) fn is_holding(&self) -> bool {
+        self.holding.is_some()
+    }
+
+    /// Whether the address is this node's turn, and a machine that takes no part in the election keeps it.
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.waiting.ignored > IGNORED_MAX
+    }
+
+    /// Follows the kernel, where an address outlives the agent, expires, or is removed by another program.
+    pub(crate) fn observe(&mut self, is_held: bool) {
+        if is_held != self.is_holding() {
+            let adopted = Holding { is_stand_in: true, announcements: ANNOUNCEMENTS, ..Holding::default() };
+            (self.holding, self.waiting) = (is_held.then_some(adopted), Waiting::default());
+        }
+    }
+
+    /// A probe could not be sent, so the silence proves nothing.
+    pub(crate) fn failed_to_send(&mut self) {
+        self.waiting.missed = 0;
+    }
+
+    /// Takes a message of another machine.
+    pub(crate) fn hear(&mut self, message: Message, own: Standing) {
+        let is_from_holder = matches!(message, Message::Holding(_) | Message::Announcement);
+        self.has_heard |= is_from_holder;
+        let Some(holding) = &mut self.holding else {
+            let is_ignored = message == Message::Announcement && own.rank == 0;
+            let ignored = if is_ignored { self.waiting.ignored.saturating_add(1) } else { 0 };
+            match message {
+                _ if is_from_holder => self.waiting = Waiting { quiet: Some(0), missed: 0, ignored },
+                Message::Released => self.waiting = Waiting::default(),
+                // The first in rank is alive, and takes the address if it is free.
+                Message::Request(_) if own.rank > 0 => self.waiting.missed = 0,
+                _ => {}
+            }
+            return;
+        };
+        if let Message::Request(other) | Message::Holding(other) = message {
+            holding.must_release |= other > own.priority;
+        }
+        if is_from_holder {
+            let earlier = holding.conflict.filter(|_| message == Message::Announcement);
+            let anonymous = earlier.map_or(0, |conflict| conflict.anonymous);
+            holding.must_release |= anonymous >= RIVAL_TICKS;
+            holding.conflict = Some(Conflict { quiet: 0, anonymous });
+        }
+    }
+
+    /// Pass on all that was heard before. Afterwards, make the kernel follow [`Election::is_holding`] and send the message.
+    pub(crate) fn tick(&mut self, own: Standing) -> Option<Message> {
+        if self.holding.is_none() && !self.has_waited_enough(own.rank) {
+            return self.probe(own);
+        }
+        let taken = Holding { is_stand_in: true, announcements: ANNOUNCEMENTS, ..Holding::default() };
+        let holding = self.holding.get_or_insert(taken);
+        self.waiting = Waiting::default();
+        holding.is_stand_in &= own.rank > 0;
+        if holding.must_release || own.rank > 0 && !holding.is_stand_in {
+            // The winner counts as the holder, or a node that is first only in its stale cache would take the address back.
+            self.waiting.quiet = holding.must_release.then_some(0);
+            self.holding = None;
+            return Some(Message::Released);
+        }
+        if let Some(conflict) = &mut holding.conflict {
+            (conflict.quiet, conflict.anonymous) = (conflict.quiet + 1, conflict.anonymous + 1);
+            if conflict.quiet <= SETTLED_TICKS {
+                return Some(Message::Holding(own.priority));
+            }
+            // Clients may have learned the rival's hardware address.
+            (holding.conflict, holding.announcements, holding.ticks) = (None, ANNOUNCEMENTS, 0);
+        }
+        holding.ticks = (holding.ticks + 1) % HEARTBEAT_TICKS;
+        match holding.ticks {
+            1 => Some(Message::Holding(own.priority)),
+            // Only after a probe that no rival has answered.
+            2 if holding.announcements > 0 => {
+                holding.announcements -= 1;
+                Some(Message::Announcement)
+            }
+            _ => None,
+        }
+    }
+
+    fn has_waited_enough(&self, rank: usize) -> bool {
+        let is_free = rank == 0 && self.waiting.quiet.is_none();
+        self.waiting.missed >= if is_free { MISSES_IF_FREE } else { MISSES + MISSES_PER_RANK * rank as u32 }
+    }
+
+    fn probe(&mut self, own: Standing) -> Option<Message> {
+        let Waiting { quiet, missed, .. } = &mut self.waiting;
+        *quiet = quiet.map(|ticks| ticks.saturating_add(1));
+        if own.rank >= WATCHERS || quiet.is_some_and(|ticks| ticks <= QUIET_TICKS[usize::from(own.rank > 0)]) {
+            return None;
+        }
+        if own.rank == 0 || self.has_heard {
+            *missed += 1;
+        } else {
+            // It only looks for a holder, at the pace of heartbeats.
+            *quiet = Some(0);
+        }
+        Some(if own.rank == 0 { Message::Request(own.priority) } else { Message::Probe })
+    }
+}

@@ -1,0 +1,155 @@
+//! The probes between real kernels. This node is `n1`; no process runs on `n2`, as if its agent were stopped.
+
+use std::time::Duration;
+
+use fairlead_client::fake;
+use fairlead_client::typed::resource;
+use fairlead_cni::netlink::Netlink;
+use fairlead_nft::lab::{Namespace, eventually};
+use fairlead_overlay::{Encapsulation, Overlay, Relay, Routes};
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::Event;
+use tokio_util::sync::CancellationToken;
+
+use super::*;
+
+/// Longer than it takes to find a node unreachable.
+const LONG_ENOUGH: Duration = Duration::from_millis(2_800);
+
+fn member(number: u8) -> Member {
+    Member::of(&node(number)).unwrap()
+}
+
+fn node(number: u8) -> Node {
+    let text = format!(
+        "apiVersion: v1\nkind: Node\nmetadata: {{name: n{number}}}\nspec: {{podCIDRs: [10.1.{number}.0/24]}}\n\
+         status: {{addresses: [{{type: InternalIP, address: 198.18.0.{number}}}]}}"
+    );
+    let (form, unknown) = (fairlead_api::body::Form::Yaml, fairlead_api::json::Unknown::Ignore);
+    Node::from_ref(&fairlead_api::body::decode(text.as_bytes(), form, None, unknown).unwrap().object).clone()
+}
+
+/// Connects the two nodes, and runs `steps` beside the probes of the first.
+fn run(encapsulation: Encapsulation, path: Path, steps: impl AsyncFnOnce(&Reachability, &Namespace)) {
+    let one = Namespace::enter();
+    let (two, runtime) = (one.another(), tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap());
+    one.shell(&format!("ip link add eth1 type veth peer name eth1 netns {}", two.path()));
+    let server = fake::Server::new(vec![resource::<Node>(), resource::<Event>()]);
+    for (namespace, own, other) in [(&one, 1, 2), (&two, 2, 1)] {
+        server.put(node(own).into_object());
+        let (Member { address, pods, .. }, other) = (member(own), member(other));
+        namespace.shell(&format!("ip addr add {address}/24 dev eth1; ip link set eth1 up"));
+        let connect = async {
+            let config = fairlead_overlay::Config { encapsulation, address, pods, mtu: 1400 };
+            let mut overlay = Overlay::open(config).await.unwrap();
+            overlay.apply(&Routes::from([(other.pods, other.address)]), true).await.unwrap();
+            if overlay.is_in_user_space() {
+                fairlead_task::spawn(Relay::attach(address).await.unwrap().run());
+            }
+        };
+        namespace.inside(|| runtime.block_on(connect));
+    }
+    runtime.block_on(async {
+        let (context, reachability) =
+            (Context::new(server.client(1), CancellationToken::new()), Reachability::default());
+        let (recorder, status) = (context.recorder("test", context.client()), watch::Sender::default());
+        let problems = Problems { node: "n1", recorder, status: &status };
+        let config = Config { cluster: ([10, 1, 0, 0].into(), 16), path };
+        tokio::select! {
+            () = reachability.run(config, &context, None, &problems) => unreachable!(),
+            () = steps(&reachability, &two) => {}
+        }
+    });
+}
+
+fn drop_packets(node: &Namespace, hook: &str, which: &str) {
+    node.shell(&format!(
+        "nft 'add table ip test; add chain ip test {hook} {{ type filter hook {hook} priority 0; }}; add rule ip test {hook} {which} drop'"
+    ));
+}
+
+async fn expect_no_change(reachability: &Reachability) {
+    let changed = tokio::time::timeout(LONG_ENOUGH, reachability.addresses.subscribe().changed()).await;
+    assert!(changed.is_err(), "{reachability:?}");
+}
+
+async fn expect(reachability: &Reachability, is_lost: bool) {
+    let is_avoided = || reachability.addresses.borrow().contains([10, 1, 2, 7].into());
+    eventually("the verdict changes", async || is_avoided() == is_lost).await;
+    assert_eq!(reachability.addresses.borrow().contains([198, 18, 0, 2].into()), is_lost);
+    let mut status = Status::default();
+    status.peers.push(PeerStatus { name: "n2".to_owned(), address: String::new(), state: "routed".to_owned() });
+    reachability.describe(&mut status);
+    assert_eq!([status.peers[0].is_up(), status.problems.is_empty()], [!is_lost; 2], "{status:?}");
+}
+
+async fn block_for_a_while(reachability: &Reachability, node: &Namespace, which: &str) {
+    drop_packets(node, "prerouting", which);
+    expect(reachability, true).await;
+    node.shell("nft delete table ip test");
+    expect(reachability, false).await;
+}
+
+#[test]
+fn a_node_is_unreachable_while_its_tunnel_is_blocked() {
+    fairlead_nft::skip_without_root!();
+    std::thread::scope(|scope| {
+        for (encapsulation, tunnel) in
+            [(Encapsulation::Vxlan, "udp dport 8472"), (Encapsulation::Ipip, "ip protocol 4")]
+        {
+            scope.spawn(move || {
+                run(encapsulation, Path::Tunnel, async |reachability, two| {
+                    // As policies that deny everything do. Only echo requests get through.
+                    drop_packets(two, "forward", "");
+                    drop_packets(two, "input", "ip protocol tcp");
+                    expect_no_change(reachability).await;
+                    block_for_a_while(reachability, two, tunnel).await;
+                });
+            });
+        }
+    });
+}
+
+#[test]
+fn a_node_that_ignores_echo_requests_is_reachable() {
+    fairlead_nft::skip_without_root!();
+    run(Encapsulation::Vxlan, Path::Tunnel, async |reachability, two| {
+        two.shell("echo 1 >/proc/sys/net/ipv4/icmp_echo_ignore_all");
+        expect_no_change(reachability).await;
+        block_for_a_while(reachability, two, "udp dport 8472").await;
+    });
+}
+
+#[test]
+fn without_a_tunnel_the_nodes_own_address_counts_until_it_has_one_for_probes() {
+    fairlead_nft::skip_without_root!();
+    run(Encapsulation::None, Path::Routed, async |reachability, two| {
+        expect_no_change(reachability).await;
+        drop_packets(two, "prerouting", "ip daddr 198.18.0.2");
+        expect(reachability, true).await;
+        let (netlink, wanted) = (two.inside(Netlink::connect).unwrap(), Ipv4Addr::new(10, 1, 2, 0));
+        assert!(set_probe_address(&netlink, Some(wanted)).await.unwrap().is_empty());
+        expect(reachability, false).await;
+        two.shell("nft delete table ip test");
+        block_for_a_while(reachability, two, "ip daddr 10.1.0.0/16").await;
+        assert_eq!(set_probe_address(&netlink, None).await.unwrap(), [wanted]);
+    });
+}
+
+#[test]
+fn an_apiserver_and_an_address_that_two_nodes_report_are_judged_by_their_own_probes() {
+    let mut renamed = member(3);
+    renamed.address = member(4).address;
+    let servers = BTreeMap::from([2, 9].map(|last| ([198, 18, 0, last].into(), 6443)));
+    let targets = Targets { path: Path::Tunnel, nodes: vec![member(2), renamed, member(4), member(5)], servers };
+    let mut detector = Detector::default();
+    detector.watch(&targets.addresses(&detector));
+    for _ in 0..12 {
+        detector.tick();
+        [[198, 18, 0, 2], [10, 1, 4, 0]].into_iter().for_each(|address| detector.responded(address.into()));
+    }
+    let (nodes, avoided) = targets.verdict(&detector);
+    assert_eq!(Vec::from_iter(nodes.iter().map(|node| &*node.name)), ["n2", "n3", "n5"]);
+    assert_eq!(Vec::from_iter((0..10).filter(|last| avoided.contains([198, 18, 0, *last].into()))), [5, 9]);
+    assert_eq!(Vec::from_iter((0..10).filter(|third| avoided.contains([10, 1, *third, 255].into()))), [2, 3, 5]);
+}
