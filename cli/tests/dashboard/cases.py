@@ -476,6 +476,15 @@ class Contexts(Case):
         self.kubeconfig("token", {"token": self.token("renewed")}, staging=self.staging)
         self.page.find("#list", "Ready")
 
+    def test_another_users_token_is_not_picked_up(self):
+        self.page.enter(self.dashboard("--kubeconfig", self.kubeconfig("swapped", {"token": self.token("first")}, staging=self.staging)), "/r/nodes")
+        self.page.find("#list", "Ready")
+        self.kubeconfig("swapped", {"token": self.token("second")}, staging=self.staging)
+        # A rejected token is read again at once.
+        self.kubectl("delete", "serviceaccount", "first")
+        self.page.go("/r/secrets")
+        self.page.find("body", 'now those of "system:serviceaccount:default:second"')
+
     def test_history_leads_with_edits_and_has_further_pages(self):
         page = self.page
         self.staging.apply(workload("busy", 8, pod_spec()))

@@ -134,7 +134,8 @@ class Files(Comparison):
         self.same(cluster={"certificate-authority": ""}, SSL_CERT_FILE="ca.crt")
         self.same(cluster={"certificate-authority": ""}, sees=None)
         self.same(cluster={"server": servers.serve(Server)}, sees="no certificate")
-        self.same(None, {"server": f"http://{servers.serve(Server)}"}, sees="no certificate")
+        for user in None, {"token": "t"}:
+            self.same(user, {"server": f"http://{servers.serve(Server)}"}, sees="no certificate")
 
     def test_impersonation(self):
         user = {"token": "t", "as": "bob", "as-groups": ["old"]}
