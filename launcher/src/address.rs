@@ -1,13 +1,16 @@
 //! An agent's own address: the one from which it reaches the servers.
 
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
+use fairlead_balancer::Balancer;
 use futures::future::join_all;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use crate::balancer::{Balancer, PROBE_INTERVAL};
 use crate::host;
+
+pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The servers, each with the source address of its route.
 fn routes(balancer: &Balancer) -> impl Iterator<Item = (SocketAddr, IpAddr)> {

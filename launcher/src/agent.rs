@@ -1,12 +1,12 @@
-//! `fairlead agent`: joins a cluster once, and then runs the node agent behind a balancer. A restart needs no server and no token.
+//! `fairlead agent`: joins a cluster once, and then runs the node agent and a balancer. A restart needs no server and no token.
 
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use fairlead_assembly::Component;
-use fairlead_client::rest::{self, Client, Login, chain};
+use fairlead_balancer::Balancer;
+use fairlead_client::rest::{self, Client, Login};
 use fairlead_client::typed::Api;
 use fairlead_nodeagent::NODE_OWNER;
 use fairlead_pki::Credentials;
@@ -16,9 +16,8 @@ use fairlead_typed::{Kind as _, core_v1};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
-use crate::address;
+use crate::address::{self, PROBE_INTERVAL};
 use crate::anonymous::Presented;
-use crate::balancer::{Balancer, PROBE_INTERVAL};
 use crate::certificates::write_bootstrap_kubeconfig;
 use crate::clock;
 use crate::config::extra::Extra;
@@ -29,10 +28,14 @@ use crate::flags::{self, NODE_IDENTITY, Node};
 use crate::host::{self, APISERVER_PORT, BALANCER_PORT, LOOPBACK, NODE_HEALTH_PORT, NODE_PORT, https};
 use crate::join::{self, Cluster};
 use crate::options::{AgentOptions, Common};
+use crate::server_list;
 use crate::state::{AgentState, DataDir};
 use crate::supervisor::{GiveUp, Supervisor};
 use crate::token::Role;
 use crate::trust::{self, Authorities};
+
+/// For the agent's own requests, none of which is urgent. The node agent and the data plane check more often.
+const SERVER_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs an agent until `stop` is cancelled. `ready` is awaited once the node agent runs and has a certificate, and at
 /// the first start also its Node.
@@ -45,7 +48,7 @@ pub async fn run_agent(
     ready: impl Future<Output = ()>,
 ) -> Result<()> {
     let data = DataDir::open(&options.data_dir, Role::Agent)?;
-    let supervisor = Supervisor::new(data.file(crate::logs::COMPONENT_LOGS))?;
+    let supervisor = Supervisor::new(data.path())?;
     let result = supervisor.run(stop, serve(&data, &options.common, &supervisor, ready)).await;
     if result.as_ref().is_err_and(Error::is_foreign_node)
         && let Some(state) = data.load::<AgentState>()?.filter(|state| state.is_joining)
@@ -163,6 +166,7 @@ async fn serve(
     write_bootstrap_kubeconfig(data, &local, token)?;
 
     let (id, balancer) = (data.agent_id()?, Balancer::new(state.servers.clone()));
+    server_list::write(data, &balancer.servers())?;
     let (address, own) = (address::guess(&balancer), Shared::of_machine(options));
     let (detected, settings) = (Cell::new(address), RefCell::new(own.resolve(&Shared::saved(data)?)));
     let node_flags = || {
@@ -173,12 +177,12 @@ async fn serve(
     Resolved::save(data, &Extra::default(), Some(node_flags()));
     supervisor.start(Component::NodeAgent, node_flags(), GiveUp::BeforeFirstRun);
 
-    let prober = Prober { data, state: state.clone(), clients: RefCell::default() };
     let saved = RefCell::new(state.clone());
     let announce = async {
         wait_for_node(data).await?;
         if state.is_joining {
-            wait_for_registration(&prober.connect(&format!("{LOOPBACK}:{BALANCER_PORT}"))?, &state.name, &id).await?;
+            wait_for_registration(&connect(data, &state, &format!("{LOOPBACK}:{BALANCER_PORT}"))?, &state.name, &id)
+                .await?;
             saved.borrow_mut().is_joining = false;
             data.save(&*saved.borrow())?;
         }
@@ -187,7 +191,6 @@ async fn serve(
         Ok(())
     };
     let on_new_address = |address| {
-        prober.clients.take();
         balancer.reconnect();
         if options.node_ip.is_none() {
             detected.set(Some(address));
@@ -217,8 +220,8 @@ async fn serve(
     let maintain = async {
         let watch = async {
             tokio::join!(
-                balancer.serve(listener),
-                watch_servers(&prober, &saved, &balancer),
+                balancer.serve(&listener),
+                watch_servers(data, &saved, &balancer),
                 address::watch(address, async || address::working(&balancer).await, on_new_address),
                 watch_clock(supervisor),
             )
@@ -255,49 +258,25 @@ async fn watch_clock(supervisor: &Supervisor) {
 }
 
 /// Checks the servers, and saves their list when it changes. Never returns.
-async fn watch_servers(prober: &Prober<'_>, saved: &RefCell<AgentState>, balancer: &Balancer) {
+async fn watch_servers(data: &DataDir, saved: &RefCell<AgentState>, balancer: &Balancer) {
+    let state = saved.borrow().clone();
     loop {
-        balancer.check(async |server| prober.probe(server).await).await;
+        balancer.check(&|server| connect(data, &state, server).map_err(|error| error.to_string())).await;
         let servers = balancer.servers();
-        prober.clients.borrow_mut().retain(|server, _| servers.contains(server));
-        if saved.borrow().servers != servers {
-            saved.borrow_mut().servers = servers;
-            if let Err(error) = prober.data.save(&*saved.borrow()) {
-                tracing::warn!(%error, "cannot save the list of servers");
-            }
+        let is_changed = std::mem::replace(&mut saved.borrow_mut().servers, servers.clone()) != servers;
+        let stored = if is_changed { data.save(&*saved.borrow()) } else { Ok(()) };
+        if let Err(error) = stored.and(server_list::write(data, &servers)) {
+            tracing::warn!(%error, "cannot save the list of servers");
         }
-        tokio::time::sleep(PROBE_INTERVAL).await;
+        tokio::time::sleep(SERVER_CHECK_INTERVAL).await;
     }
 }
 
-struct Prober<'a> {
-    data: &'a DataDir,
-    state: AgentState,
-    /// The clients whose last request succeeded.
-    clients: RefCell<HashMap<String, Client>>,
-}
-
-impl Prober<'_> {
-    /// The read goes through the server's store, so a server without a quorum fails it.
-    async fn probe(&self, server: &str) -> std::result::Result<Vec<String>, String> {
-        let known = self.clients.borrow_mut().remove(server);
-        let client = known.map_or_else(|| self.connect(server), Ok).map_err(|error| error.to_string())?;
-        match join::list_servers(&client).await {
-            Ok(servers) => {
-                self.clients.borrow_mut().insert(server.to_owned(), client);
-                Ok(addresses(&servers))
-            }
-            // The server works. The node agent renews an expired certificate through it.
-            Err(error) if error.status().is_some_and(|status| [401, 403].contains(&status.code)) => Ok(Vec::new()),
-            Err(error) => Err(chain(&error)),
-        }
+/// A client with the node's certificate, or with the token until there is one.
+fn connect(data: &DataDir, state: &AgentState, server: &str) -> Result<Client> {
+    if data.file(NODE_IDENTITY).exists() {
+        return trust::node_client(data, server);
     }
-
-    fn connect(&self, server: &str) -> Result<Client> {
-        if self.data.file(NODE_IDENTITY).exists() {
-            return trust::node_client(self.data, server);
-        }
-        let login = Login::Token(self.state.bootstrap_token.clone());
-        join::connect(rest::Config { login, ..join::config_of_files(server, self.data, None) })
-    }
+    let login = Login::Token(state.bootstrap_token.clone());
+    join::connect(rest::Config { login, ..join::config_of_files(server, data, None) })
 }

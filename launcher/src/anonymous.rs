@@ -6,12 +6,13 @@
 use std::sync::Arc;
 
 use fairlead_assembly::Component;
+use fairlead_balancer::SERVER_NAME;
 use fairlead_tls::client::{Trust, client_config};
 use fairlead_tls::{Certificate, pem};
 use tokio::net::TcpStream;
 
 use crate::error::{During as _, Result};
-use crate::join::{REQUEST_WITHIN, SERVER_NAME};
+use crate::join::REQUEST_WITHIN;
 use crate::options::ServerOptions;
 use crate::secrets::Secrets;
 use crate::token::Token;

@@ -1,13 +1,14 @@
 //! The first contact with a cluster: verifies the server against the token, and only then authenticates.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use fairlead_balancer::{SERVER_NAME, list_servers};
 use fairlead_client::rest::{self, Client, Login, Source};
 use fairlead_client::typed::Api;
 use fairlead_pki::Subject;
 use fairlead_tls::client::Trust;
-use fairlead_typed::core_v1::{ConfigMap, Endpoints, Node, Secret};
+use fairlead_typed::core_v1::{ConfigMap, Node, Secret};
 
 use crate::anonymous::Presented;
 use crate::certificates::MASTERS;
@@ -18,7 +19,6 @@ use crate::state::DataDir;
 use crate::token::Token;
 use crate::trust::Authorities;
 
-pub(crate) const SERVER_NAME: &str = "kubernetes";
 pub(crate) const REQUEST_WITHIN: Duration = Duration::from_secs(5);
 /// An apiserver that has just started may not know the token yet.
 const REJECTIONS_MAX: u32 = 6;
@@ -44,13 +44,6 @@ pub(crate) fn config_of_files(server: &str, data: &DataDir, identity: Option<(&s
 pub(crate) fn connect(config: rest::Config) -> Result<Client> {
     let options = rest::Options { request_time_max: REQUEST_WITHIN, ..rest::Options::default() };
     Client::new(config, options).during("create a client")
-}
-
-/// The addresses of the running apiservers.
-pub(crate) async fn list_servers(client: &Client) -> std::result::Result<Vec<IpAddr>, rest::Error> {
-    let endpoints = Api::<Endpoints>::new(client).within("default").get("kubernetes").await?;
-    let addresses = endpoints.iter().flat_map(|it| it.subsets()).flat_map(|subset| subset.addresses());
-    Ok(addresses.filter_map(|address| address.ip().parse().ok()).collect())
 }
 
 /// The present revision of the store that `server` uses.
@@ -127,7 +120,7 @@ impl Cluster {
                 // A new server presents its certificate before it has created the tokens.
                 return Err(if is_published { Error::permanent(problem) } else { Error::transient(problem) });
             }
-            let servers = servers.during("list the servers with the token")?;
+            let servers = Vec::from_iter(servers.during("list the servers with the token")?.iter().map(SocketAddr::ip));
             if servers.is_empty() {
                 return Err(Error::transient("the Service default/kubernetes has no endpoints"));
             }

@@ -1,8 +1,8 @@
 //! `fairlead server` and `fairlead agent`: a lasting cluster on real machines.
 //!
 //! ```text
-//! server ─▶ store, apiserver, controllers, scheduler, node agent      child processes, restarted when they exit
-//! agent  ─▶ node agent ─▶ balancer on 127.0.0.1 ─▶ any server
+//! server ─▶ store, apiserver, controllers, scheduler, node agent      child processes, restarted when they exit or hang
+//! agent  ─▶ node agent                                               it and its data plane each reach any server
 //! ```
 //!
 //! A machine joins through the apiserver alone. It reads the CA from `cluster-info`, compares it with the hash in its token, and only
@@ -18,7 +18,6 @@ mod anonymous;
 mod approver;
 mod archive;
 mod archive_health;
-mod balancer;
 mod certificates;
 mod clock;
 mod components;
@@ -31,16 +30,19 @@ mod host;
 mod join;
 mod key_files;
 mod kubeconfig_copy;
+mod liveness;
 mod logs;
 mod manifests;
 mod membership;
 mod objects;
 mod options;
 mod pool_notice;
+mod publication;
 mod restore;
 mod rotation;
 mod secrets;
 mod server;
+mod server_list;
 mod setup;
 mod state;
 mod supervisor;
@@ -60,12 +62,15 @@ pub use server::run_server;
 pub use supervisor::{Supervised, run_supervised};
 pub use uninstall::{Installation, UninstallOptions};
 
-/// Parses any text as a token, a server's or a store's URL, a machine, a configuration file and a manifest. A token or URL that
-/// is accepted must print as something that parses to the same value.
+/// Parses any text as a token, a server's or a store's URL, a list of servers, a machine, a configuration file and a manifest.
+/// A token, URL or list that is accepted must print as something that parses to the same value.
 #[cfg(fuzzing)]
 pub fn fuzz_join(text: &str) {
     config::file::fuzz(text);
     drop(manifests::parse(text));
+    if let Ok(servers) = fairlead_balancer::parse_list(text) {
+        assert_eq!(fairlead_balancer::parse_list(&fairlead_balancer::list_text(&servers)), Ok(servers));
+    }
     drop(token::Token::of_text(token::Role::Agent, &format!("fairlead1{text}")));
     if let Ok(token) = text.parse::<token::Token>() {
         assert!(token.to_string().parse::<token::Token>().is_ok_and(|again| again == token));

@@ -9,20 +9,27 @@ use std::time::Duration;
 use fairlead_client::etcd::{self, Client, Identity, Tls, kv, pb};
 use fairlead_client::tls::Trust;
 use fairlead_pki::{DAY, Subject};
+use futures::future::join_all;
+use tokio::time::timeout;
 
 use crate::error::{During as _, Error, Result, retry};
 use crate::host::{PEER_PORT, STORE_PORT, https};
 use crate::secrets::{Ca, Secrets};
 use crate::state::Learner;
 
+const RESPOND_WITHIN: Duration = Duration::from_secs(3);
+
 pub(crate) fn connect(secrets: &Secrets, servers: &[IpAddr]) -> Result<Client> {
+    connect_to(secrets, &Vec::from_iter(servers.iter().map(|server| https(*server, STORE_PORT))))
+}
+
+fn connect_to(secrets: &Secrets, urls: &[String]) -> Result<Client> {
     let authority = secrets.authority(Ca::Store)?;
     let pair = authority.issue(&Subject::client("fairlead-server", None), DAY * 365)?;
     let identity = Identity { certificate: pair.certificate.into_bytes(), key: pair.key.into_bytes() };
     let tls = Tls::trusting(Trust::Authorities(secrets.trusted(Ca::Store).as_bytes()), Some(&identity));
     let options = etcd::Options { tls: Some(tls.during("prepare TLS for the store")?), ..etcd::Options::default() };
-    let urls: Vec<_> = servers.iter().map(|server| https(*server, STORE_PORT)).collect();
-    Client::connect(&urls, options).during("create a client of the store")
+    Client::connect(urls, options).during("create a client of the store")
 }
 
 pub(crate) async fn list(client: &Client) -> Result<Vec<pb::Member>> {
@@ -58,6 +65,25 @@ fn initial_cluster(members: &[pb::Member], id: u64, name: &str) -> String {
     entries.collect::<Vec<_>>().join(",")
 }
 
+fn dead_member(member: &pb::Member) -> Error {
+    let (name, urls) = (&member.name, member.peer_ur_ls.join(","));
+    Error::transient(format_args!(
+        "cannot add a member while the server {name} at {urls} does not respond; start it, or if it is gone for good, \
+         run `fairlead remove-server {name}` on another server"
+    ))
+}
+
+/// Fails with the name of a voting member that is down, because the store then rejects a new member.
+async fn check_members_respond(secrets: &Secrets, members: &[pb::Member]) -> Result<()> {
+    let check = async |member: &pb::Member| {
+        let client = connect_to(secrets, &member.client_ur_ls)?;
+        let status = timeout(RESPOND_WITHIN, client.status()).await;
+        if matches!(status, Ok(Ok(_))) { Ok(()) } else { Err(dead_member(member)) }
+    };
+    let voters = members.iter().filter(|member| !member.is_learner && !member.client_ur_ls.is_empty());
+    join_all(voters.map(check)).await.into_iter().collect()
+}
+
 pub(crate) async fn add_learner(
     secrets: &Secrets,
     servers: &[IpAddr],
@@ -69,6 +95,9 @@ pub(crate) async fn add_learner(
         let mut members = list(&client).await?;
         if find_place(&members, name, &url)?.is_none() {
             let added = client.member_add(vec![url.clone()], true).await;
+            if added.is_err() {
+                check_members_respond(secrets, &members).await?;
+            }
             if added.is_err()
                 && let Some(other) = members.iter().find(|member| member.is_learner)
             {

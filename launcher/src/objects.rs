@@ -5,9 +5,8 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fairlead_api::object::Object;
-use fairlead_client::rest::{Client, DeleteOptions};
+use fairlead_client::rest::{Client, DeleteOptions, ListOptions};
 use fairlead_client::typed::Api;
-use fairlead_typed::authorization_v1::{ResourceAttributes, SubjectAccessReview};
 use fairlead_typed::core_v1::{ConfigMap, Namespace, Node, Secret};
 use fairlead_typed::rbac_v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject};
 use fairlead_typed::{Bytes, Kind as _, ResourceKind};
@@ -147,12 +146,11 @@ fn token_secret(token: &Token, group: &str) -> Secret {
 }
 
 /// An apiserver serves before it has loaded the default roles, and rejects the other components until then.
-pub(crate) async fn check_default_roles(client: &Client) -> Result<()> {
-    let mut review = SubjectAccessReview::default();
-    review.spec_mut().set_user("system:kube-scheduler");
-    review.spec_mut().set_resource_attributes(ResourceAttributes::default().with_verb("list").with_resource("nodes"));
-    let review = Api::new(client).create(&review).await.during("check the default roles")?;
-    if review.status().allowed() { Ok(()) } else { Err(Error::transient("the default roles are not in effect")) }
+///
+/// It reads as the scheduler. A SubjectAccessReview is a write, which an admission webhook may reject.
+pub(crate) async fn check_default_roles(scheduler: &Client) -> Result<()> {
+    let one = ListOptions { limit: 1, ..ListOptions::default() };
+    Api::<Node>::new(scheduler).list(&one).await.map(drop).during("list nodes with the scheduler's default role")
 }
 
 /// The entry of `cluster-info` with [`Token::proof`].
@@ -202,8 +200,8 @@ pub(crate) fn is_ours(info: &ConfigMap, secrets: &Secrets) -> bool {
     Token::of_server(info.data().get(CA_KEY).unwrap_or_default(), "").find_ca(&secrets.lineage(), "").is_some()
 }
 
-/// Creates what is missing. `server` is this server's URL.
-pub(crate) async fn publish(client: &Client, secrets: &Secrets, server: &str) -> Result<()> {
+/// Whether `cluster-info` exists. Fails if it is of another cluster.
+pub(crate) async fn has_own_info(client: &Client, secrets: &Secrets) -> Result<bool> {
     let info = read_info(client).await?;
     if info.as_ref().is_some_and(|info| !is_ours(info, secrets)) {
         let advice = "restore a backup together with the cluster.json of the same cluster";
@@ -211,9 +209,15 @@ pub(crate) async fn publish(client: &Client, secrets: &Secrets, server: &str) ->
             "{PUBLIC}/{CLUSTER_INFO} names another CA than cluster.json; {advice}"
         )));
     }
+    Ok(info.is_some())
+}
+
+/// Creates what is missing. `server` is this server's URL.
+pub(crate) async fn publish(client: &Client, secrets: &Secrets, server: &str) -> Result<()> {
+    let has_info = has_own_info(client, secrets).await?;
     ensure_permissions(client).await?;
     ensure(client, &keys_secret(secrets)?).await?;
-    if info.is_some() {
+    if has_info {
         return Ok(());
     }
     ensure_tokens(client, secrets, None).await?;

@@ -1,12 +1,12 @@
 //! `fairlead server`: creates or joins a cluster once, and then runs the control plane and a node.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
 use std::time::Duration;
 
 use fairlead_assembly::Component;
 use fairlead_client::rest::{self, Client};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::agent::{check_archives, update_node, wait_for_node};
@@ -16,11 +16,13 @@ use crate::config::resolved::Resolved;
 use crate::config::shared::{self, Shared};
 use crate::datastore::{self, Datastore};
 use crate::error::{During as _, Error, Result, repeat, retry};
-use crate::flags::{self, Node};
+use crate::flags::{self, NODE_IDENTITY, Node};
 use crate::host::{APISERVER_PORT, LOOPBACK, https};
 use crate::options::{Part, ServerOptions, variable};
+use crate::publication::Publication;
 use crate::rotation::{HandoverKey, Keyring};
 use crate::secrets::Secrets;
+use crate::server_list::ServerList;
 use crate::setup::{self, check_address};
 use crate::state::{CLUSTER, DataDir, ServerState, Stage};
 use crate::supervisor::{GiveUp, Supervisor};
@@ -30,7 +32,9 @@ use crate::{
     approver, archive, archive_health, clock, encryption, join, manifests, membership, objects, pool_notice, restore,
 };
 
-const PUBLISH_WITHIN: Duration = Duration::from_secs(3);
+/// A node that has run before then starts without this server's control plane. A removed server has exited by then, and does not
+/// register its Node again.
+const NODE_START_WITHIN: Duration = Duration::from_secs(10);
 const RENEWAL_CHECK_MAX: Duration = Duration::from_secs(600);
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const ROLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -56,7 +60,7 @@ pub async fn run_server(
     if datastore.is_none() && (options.restore.is_none() || data.read_json::<Secrets>(CLUSTER).is_ok()) {
         setup::check_embedded(&data)?;
     }
-    let mut supervisor = Supervisor::new(data.file(crate::logs::COMPONENT_LOGS))?;
+    let mut supervisor = Supervisor::new(data.path())?;
     match &options.restore {
         Some(backup) => {
             restore::check_caller(std::env::var_os("NOTIFY_SOCKET").as_deref())?;
@@ -75,16 +79,6 @@ pub async fn run_server(
             supervisor.run(stop, serve(&data, options, datastore.as_ref(), &supervisor, ready)).await
         }
     }
-}
-
-/// Publishes this server's settings, and returns whether that has worked. A new cluster has them before a machine can join; in
-/// another one the start goes on without, because a write may call a webhook whose pods are waiting for this server.
-async fn publish_settings(admin: &Client, own: &Shared, name: &str) -> Result<bool> {
-    retry("the apiserver", Duration::MAX, async || match objects::read_info(admin).await? {
-        None => own.publish(admin, name).await.map(|()| true),
-        Some(_) => Ok(matches!(timeout(PUBLISH_WITHIN, own.publish(admin, name)).await, Ok(Ok(())))),
-    })
-    .await
 }
 
 /// Starts the store, and returns when it votes and serves.
@@ -114,7 +108,11 @@ async fn start_store(
 }
 
 pub(crate) fn admin_client(data: &DataDir) -> Result<Client> {
-    let identity = Some(("pki/admin.crt", "pki/admin.key"));
+    local_client(data, "pki/admin.crt", "pki/admin.key")
+}
+
+fn local_client(data: &DataDir, certificate: &str, key: &str) -> Result<Client> {
+    let identity = Some((certificate, key));
     let config = join::config_of_files(&format!("{LOOPBACK}:{APISERVER_PORT}"), data, identity);
     Client::new(config, rest::Options::default()).during("create a client")
 }
@@ -152,6 +150,20 @@ async fn serve(
     Resolved::save(data, &options.extra(Component::Store), (!options.disable_agent).then(|| node_flags(&own)));
     // A server that joins is a voter before its other components first start. If it then exited, it could cost the quorum.
     let give_up = if matches!(state.stage, Stage::Joining(_)) { GiveUp::Never } else { GiveUp::BeforeFirstRun };
+    let (servers, has_node) = (ServerList::load(data)?, Cell::new(false));
+    let start_node = |shared: &Shared| match has_node.replace(true) {
+        // The cluster's quorum may depend on this server's store, whatever is wrong with its node.
+        false => supervisor.start(Component::NodeAgent, node_flags(shared), GiveUp::Never),
+        true => update_node(supervisor, node_flags(shared)),
+    };
+    let start_node_alone = async {
+        sleep(NODE_START_WITHIN).await;
+        if !options.disable_agent && !has_node.get() && data.has(NODE_IDENTITY)? {
+            tracing::info!("this server's control plane is still starting; its node starts without it");
+            start_node(&own.resolve(&Shared::saved(data)?));
+        }
+        std::future::pending().await
+    };
     let run = async {
         if datastore.is_none() {
             start_store(data, state, secrets, options, supervisor).await?;
@@ -162,9 +174,11 @@ async fn serve(
         let secrets = &keyring.catch_up().await?;
         supervisor.start(Component::Apiserver, flags::apiserver(data, state, secrets, options), give_up);
         let url = https(state.address, APISERVER_PORT);
-        let mut is_published = secrets.is_hub || publish_settings(&admin, &own, &state.name).await?;
-        retry("the apiserver", Duration::MAX, async || objects::publish(&admin, secrets, &url).await).await?;
-        retry("the apiserver", Duration::MAX, async || objects::check_default_roles(&admin).await).await?;
+        let publication = Publication::begin(&admin, secrets, &own, (&state.name, &url)).await?;
+        let mut is_published = publication.covers_settings;
+        let scheduler = local_client(data, "pki/scheduler.crt", "pki/scheduler.key")?;
+        retry("the apiserver", Duration::MAX, async || objects::check_default_roles(&scheduler).await).await?;
+        drop(scheduler);
         retry("the apiserver", Duration::MAX, async || Shared::fetch(data, &admin).await).await?;
         let settings = RefCell::new(own.resolve(&Shared::saved(data)?));
         // The apiserver's certificate names the cluster's domain.
@@ -213,10 +227,10 @@ async fn serve(
         };
         let announce = async {
             if !options.disable_agent {
-                // The cluster's quorum may depend on this server's store, whatever is wrong with its node.
-                supervisor.start(Component::NodeAgent, node_flags(&settings.borrow()), GiveUp::Never);
+                start_node(&settings.borrow());
                 wait_for_node(data).await?;
             }
+            publication.wait_until_joinable().await?;
             if secrets.is_hub {
                 retry("the federation's controllers", Duration::MAX, async || objects::check_hub(&admin).await).await?;
             }
@@ -230,6 +244,8 @@ async fn serve(
         let has_archive = datastore.is_none() && archive::location(options).is_some();
         tokio::select! {
             result = announce => result,
+            Err(error) = publication.finish() => Err(error),
+            never = servers.follow(&admin), if !options.disable_agent => match never {},
             never = keyring.follow() => match never {},
             never = repeat("follow the cluster's settings", shared::INTERVAL, follow_settings), if !secrets.is_hub => match never {},
             never = manifests::follow(&admin, &manifests) => match never {},
@@ -244,6 +260,7 @@ async fn serve(
     };
     tokio::select! {
         result = run => result,
+        result = start_node_alone => result,
         error = datastore::server::watch(state, secrets) => Err(error),
         never = renew(&keyring) => match never {},
         never = watch_address(state.address) => match never {},

@@ -105,7 +105,7 @@ pub(crate) struct AgentState {
     pub(crate) former_cas: String,
     pub(crate) bootstrap_token: String,
     pub(crate) cluster_cidr: String,
-    /// `HOST:PORT` of the servers, the most recently listed first.
+    /// `HOST:PORT` of the servers: the one in use, and then the most recently listed.
     pub(crate) servers: Vec<String>,
     /// The Node has not been registered yet, so another machine may still take the name.
     #[serde(default)]
@@ -291,7 +291,7 @@ impl DataDir {
             std::fs::remove_dir_all(self.file("pki/node"))
                 .during(format_args!("undo the join in {}", self.path.display()))?;
         }
-        ["pki/ca.crt", BOOTSTRAP_KUBECONFIG, NODE_KUBECONFIG, shared::FILE, STATE]
+        ["pki/ca.crt", BOOTSTRAP_KUBECONFIG, NODE_KUBECONFIG, crate::server_list::FILE, shared::FILE, STATE]
             .iter()
             .try_for_each(|name| self.remove(name))
     }

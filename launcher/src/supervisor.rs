@@ -1,4 +1,4 @@
-//! Runs the components as child processes: prefixes their logs, restarts them, and stops them in order.
+//! Runs the components as child processes: prefixes their logs, restarts those that exit or hang, and stops them in order.
 //!
 //! A child never outlives the launcher, even after SIGKILL. The containers and the data plane process of the node agent do.
 
@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::error::{During as _, Error, Result};
+use crate::liveness::Probe;
 use crate::options::TOKEN_VARIABLE;
 
 /// A component that exits sooner has failed to start.
@@ -134,6 +135,7 @@ pub(crate) struct Supervisor {
     pub(crate) executable: PathBuf,
     /// Gets a copy of each component's log.
     logs: PathBuf,
+    pki: PathBuf,
     /// That of the store, and that of the other components.
     pub(crate) environments: (Environment, Environment),
     running: RefCell<Vec<Running>>,
@@ -141,11 +143,12 @@ pub(crate) struct Supervisor {
 }
 
 impl Supervisor {
-    pub(crate) fn new(logs: PathBuf) -> Result<Supervisor> {
+    pub(crate) fn new(data_dir: &Path) -> Result<Supervisor> {
         let executable = std::env::current_exe().during("find the path of this program")?;
         Ok(Supervisor {
             executable,
-            logs,
+            logs: data_dir.join(crate::logs::COMPONENT_LOGS),
+            pki: data_dir.join("pki"),
             environments: Default::default(),
             running: RefCell::default(),
             failure: watch::Sender::new(None),
@@ -159,7 +162,9 @@ impl Supervisor {
         let (executable, logs) = (self.executable.clone(), self.logs.clone());
         let (store, others) = &self.environments;
         let environment = if component == Component::Store { store } else { others }.clone();
-        let process = Process { executable, logs, environment, command, flags: flags.subscribe(), stop: stop.clone() };
+        let probe = Probe::new(component, &self.pki);
+        let process =
+            Process { executable, logs, environment, probe, command, flags: flags.subscribe(), stop: stop.clone() };
         let failure = self.failure.clone();
         let task = fairlead_task::spawn(async move {
             if let Err(error) = process.keep_running(Starts { give_up, failed: 0 }).await {
@@ -210,6 +215,7 @@ struct Process {
     executable: PathBuf,
     logs: PathBuf,
     environment: Environment,
+    probe: Option<Probe>,
     command: &'static str,
     flags: watch::Receiver<Vec<OsString>>,
     stop: CancellationToken,
@@ -265,7 +271,14 @@ impl Process {
             Err(error) => return Ok(Ended::Failed(format!("cannot run {}: {error}", self.executable.display()))),
         };
         tracing::info!(component, pid = child.id(), "started a component");
+        let (probe, pid) = (self.probe.as_ref(), child.id());
+        let hang = async move { Some(probe?.hang(pid?).await) };
         let status = tokio::select! {
+            Some(silence) = hang => {
+                tracing::error!(component, ?silence, "a component hangs; killing it");
+                kill(component, child).await;
+                return Ok(Ended::Failed(format!("it has not responded on its health port for {silence:?}")));
+            }
             status = child.wait() => status.during(format_args!("wait for `fairlead {component}`"))?,
             Ok(()) = self.flags.changed() => {
                 terminate(component, &flags, child).await;
@@ -343,6 +356,10 @@ async fn terminate(component: &str, flags: &[OsString], mut child: Child) {
         return;
     }
     tracing::warn!(component, "a component has not stopped in time; killing it");
+    kill(component, child).await;
+}
+
+async fn kill(component: &str, mut child: Child) {
     if let Err(error) = child.kill().await {
         tracing::error!(component, %error, "cannot kill a component");
     }
@@ -386,7 +403,7 @@ mod tests {
     async fn a_program_that_cannot_be_run_stops_the_launcher_only_by_policy() {
         for (give_up, is_final) in [(GiveUp::Always, true), (GiveUp::Never, false)] {
             let supervisor =
-                Supervisor { executable: "/nonexistent/fairlead".into(), ..Supervisor::new(PathBuf::new()).unwrap() };
+                Supervisor { executable: "/nonexistent/fairlead".into(), ..Supervisor::new(Path::new("")).unwrap() };
             supervisor.start(Component::NodeAgent, Vec::new(), give_up);
             let ten_minutes = async {
                 sleep(Duration::from_secs(600)).await;

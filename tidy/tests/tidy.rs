@@ -56,6 +56,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("policy", &["api", "typed", "client", "harness"]),
     ("cluster", &["api", "typed", "tls", "client", "harness"]),
     ("volume-controllers", &["typed", "client", "harness"]),
+    ("balancer", &["typed", "client"]),
     ("component", &["api", "typed", "tls", "client", "harness"]),
     (
         "controllers",
@@ -84,7 +85,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("dns", &["typed", "client", "services", "harness"]),
     ("ingress", &["api", "typed", "tls", "client", "services"]),
     ("proxy", &["api", "typed", "client", "component", "nft", "services", "harness"]),
-    ("policy-rules", &["api", "typed", "client", "nft", "harness"]),
+    ("policy-rules", &["api", "typed", "client", "nft", "services", "harness"]),
     ("net-bench", &["typed", "client", "nft", "dns", "ingress", "bench-common"]),
     ("image", &["api", "tls"]),
     ("log-format", &[]),
@@ -106,6 +107,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "nft",
             "cni",
             "overlay",
+            "balancer",
             "bgp",
             "announce",
             "proxy",
@@ -123,7 +125,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "nodeagent",
         &[
             "api", "typed", "tls", "client", "cri", "fake", "remote", "runtime", "net", "volume", "pods", "server",
-            "logs", "harness",
+            "logs", "harness", "balancer",
         ],
     ),
     // It speaks etcd through the client, so that a real etcd can stand in for the store.
@@ -240,6 +242,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "assembly",
             "federation-api",
             "batch",
+            "balancer",
         ],
     ),
     ("cluster-bench", &["federation-api", "federation", "api", "typed", "client", "assembly", "bench-common"]),

@@ -100,6 +100,7 @@ pub(crate) async fn restore(data: &DataDir, options: &ServerOptions, executable:
     // Its output explains how to start a store by hand, which does not apply here.
     let output = source.run("snapshot restore", &flags, &[&backup.file]).await?;
     keys.install(data)?;
+    crate::server_list::reset(data)?;
     data.save(&ServerState { name, address, stage: Stage::Member })?;
     if !in_place {
         exchange(data, &staged, now)?;

@@ -21,7 +21,7 @@ pub(super) const DATA: &[&str] = &[
     "logs/cloud-controller-manager.log*|federation-controllers.log*",
     "pki/ca.EXT|ca-signing.crt|store-ca.EXT|node-ca.EXT|node-ca-signing.crt|front-proxy-ca.EXT|sa.EXT|node|node.kubeconfig|.tmpRANDOM",
     "pki/apiserver.EXT|store.EXT|store-client.EXT|front-proxy-client.EXT|node-client.EXT|admin.EXT|controllers.EXT|scheduler.EXT",
-    "pki/cloud.EXT|federation.EXT|bootstrap.EXT|handover.key|encryption-config.json",
+    "pki/cloud.EXT|federation.EXT|bootstrap.EXT|handover.key|encryption-config.json|node.kubeconfig.servers",
     "volumes/pvc-UID",
     "manifests/",
 ];

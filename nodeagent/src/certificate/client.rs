@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use fairlead_balancer::Failover;
 use fairlead_client::clock::Clock;
 use fairlead_client::rest::{self, Client, Login, Source, chain};
 use serde_json::json;
@@ -50,6 +51,8 @@ pub(crate) struct Identity {
     must_write_kubeconfig: bool,
     /// `None` if the kubeconfig is used as it is.
     store: Option<Store>,
+    /// Chooses the server, if the kubeconfig has a list of them beside it.
+    failover: Option<Failover>,
 }
 
 fn read_kubeconfig(path: &Path) -> Result<rest::Config, String> {
@@ -84,11 +87,23 @@ impl Identity {
             (_, Some(bootstrap)) => (read_kubeconfig(bootstrap)?, true),
             (existing, None) => (existing?, false),
         };
-        Ok(Identity { settings: settings.clone(), node: node.to_owned(), clock, base, must_write_kubeconfig, store })
+        let (failover, settings) = (Failover::beside(&settings.kubeconfig)?, settings.clone());
+        Ok(Identity { settings, node: node.to_owned(), clock, base, must_write_kubeconfig, store, failover })
     }
 
     /// For the node's clients. Each new connection reads the current certificate.
     pub(crate) fn config(&self) -> rest::Config {
+        self.balanced(self.with_current_certificate())
+    }
+
+    fn balanced(&self, config: rest::Config) -> rest::Config {
+        match &self.failover {
+            Some(failover) => failover.redirect(config),
+            None => config,
+        }
+    }
+
+    fn with_current_certificate(&self) -> rest::Config {
         let Some(store) = &self.store else { return self.base.clone() };
         let current = Source::File(store.current_path());
         rest::Config {
@@ -100,6 +115,23 @@ impl Identity {
 
     /// Sets `joined` once the node has credentials, and keeps them valid. `clients` move to each new certificate.
     pub(crate) async fn maintain(
+        &self,
+        connect: Connect<'_>,
+        clients: &[Client; 3],
+        joined: &watch::Sender<bool>,
+        rejections: &Rejections,
+    ) {
+        let has_certificate = || self.store.as_ref().is_some_and(|store| store.current_path().exists());
+        let credentials = || if has_certificate() { self.with_current_certificate() } else { self.base.clone() };
+        let balance = async {
+            if let Some(failover) = &self.failover {
+                failover.run(&credentials).await;
+            }
+        };
+        tokio::join!(balance, self.keep_certificate(connect, clients, joined, rejections));
+    }
+
+    async fn keep_certificate(
         &self,
         connect: Connect<'_>,
         clients: &[Client; 3],
@@ -162,12 +194,12 @@ impl Identity {
         let now = self.clock.now();
         let current = store.load(now).filter(|_| !is_rejected);
         let config = match (&current, &self.settings.bootstrap_kubeconfig) {
-            (Some(_), _) => self.config(),
+            (Some(_), _) => self.with_current_certificate(),
             // It is read again because its token may have been replaced.
             (None, Some(bootstrap)) => read_kubeconfig(bootstrap)?,
             (None, None) => read_kubeconfig(&self.settings.kubeconfig)?,
         };
-        let client = connect(config)?;
+        let client = connect(self.balanced(config))?;
         let time_left = current.map_or(Duration::MAX, |pair| pair.time_until(1.0, now));
         let obtained = tokio::time::timeout(time_left, obtain(&client, store, &self.node, Purpose::Client, self.clock));
         obtained.await.map_err(|_| "the certificate expired before the next one was signed".to_owned())?

@@ -1,22 +1,26 @@
-//! Forwards an agent's TCP connections to one of the servers, and moves to another when that one fails.
+//! Forwards TCP connections to one of the servers, and moves to another when that one fails.
 //!
 //! TLS passes through unopened, so a stale address in the list receives no secret. Connections are closed when the choice changes,
 //! because their clients would otherwise wait long for a server that has vanished. One that refuses connections has not vanished:
 //! it is stopping, and closes its connections itself once it has responded.
 
-use std::cell::RefCell;
 use std::io;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fairlead_task::SpawnBoxed as _;
-use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-const SERVERS_MAX: usize = 16;
+use crate::probe::{Connect, Prober};
+
+pub(crate) const SERVERS_MAX: usize = 16;
 /// Further connections wait in the listener's backlog.
 const CONNECTIONS_MAX: usize = 1024;
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
@@ -24,60 +28,135 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 const RESPOND_WITHIN: Duration = Duration::from_millis(500);
 /// How long connections to a stopping server are kept.
 const DRAIN_MAX: Duration = Duration::from_secs(10);
-pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(3);
+/// A health check fails after this time.
+const CHECK_WITHIN: Duration = Duration::from_secs(5);
+/// If the current server has not responded by then, the others are checked beside it.
+const SUSPECT_AFTER: Duration = Duration::from_millis(1500);
+/// How much later than another server the current one may respond. After an election in the store, all respond at once.
+const GRACE: Duration = Duration::from_millis(300);
 
-pub(crate) struct Balancer {
+/// Chooses a server, and forwards connections to it.
+#[derive(Debug)]
+pub struct Balancer {
     /// `HOST:PORT`, the most recently listed first. A server that is down is not listed by the others, and stays here.
-    servers: RefCell<Vec<String>>,
+    servers: Mutex<Vec<String>>,
     current: watch::Sender<String>,
+    prober: Prober,
+    /// Whether no server has responded to the last check.
+    is_cut_off: AtomicBool,
 }
 
 impl Balancer {
-    pub(crate) fn new(servers: Vec<String>) -> Balancer {
-        Balancer { current: watch::Sender::new(servers.first().cloned().unwrap_or_default()), servers: servers.into() }
+    /// Begins with the first of `servers`, which are `HOST:PORT`.
+    pub fn new(servers: Vec<String>) -> Balancer {
+        let current = watch::Sender::new(servers.first().cloned().unwrap_or_default());
+        Balancer { current, servers: servers.into(), prober: Prober::default(), is_cut_off: false.into() }
     }
 
-    pub(crate) fn servers(&self) -> Vec<String> {
-        self.servers.borrow().clone()
+    fn known(&self) -> MutexGuard<'_, Vec<String>> {
+        self.servers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Checks the current server, and changes to the first other that responds if it does not.
+    /// The known servers, the current one first.
+    pub fn servers(&self) -> Vec<String> {
+        let (current, mut servers) = (self.current.borrow().clone(), self.known().clone());
+        servers.retain(|server| *server != current);
+        servers.insert(0, current);
+        servers.truncate(SERVERS_MAX);
+        servers
+    }
+
+    /// Checks the current server. If it fails, or is clearly slower than another one, changes to the first other that responds.
+    #[fairlead_task::compiled_once]
+    pub async fn check(&self, connect: Connect<'_>) {
+        self.check_with(|server| self.prober.probe(server, connect)).await;
+    }
+
     /// `probe` returns the servers that a healthy server lists.
-    pub(crate) async fn check(&self, probe: impl AsyncFn(&str) -> Result<Vec<String>, String>) {
-        let current = self.current.borrow().clone();
-        let error = match probe(&current).await {
-            Ok(listed) => return self.learn(listed),
-            Err(error) => error,
+    async fn check_with<F: Future<Output = Result<Vec<String>, String>>>(&self, probe: impl Fn(String) -> F) {
+        let probe = |server: String| {
+            let response = timeout(CHECK_WITHIN, probe(server.clone()));
+            response.map(|result| (server, result.unwrap_or_else(|_| Err("it does not respond".to_owned()))))
         };
-        let (others, probe) = (self.servers(), &probe);
-        let others = others.iter().filter(|server| **server != current);
-        let mut probes: FuturesUnordered<_> =
-            others.map(|server| async move { (server, probe(server).await) }).collect();
-        while let Some((server, result)) = probes.next().await {
-            if let Ok(listed) = result {
-                tracing::warn!(from = current, to = server, error, "a server failed its health check; failing over");
-                replace(&self.current, &current, server);
-                return self.learn(listed);
+        let mut others = self.servers();
+        let current = others.remove(0);
+        let own = pin!(probe(current.clone()).map(|(_, result)| result));
+        let own = own.shared();
+        let is_well = async {
+            match own.clone().await {
+                Ok(listed) => listed,
+                Err(_) => std::future::pending().await,
+            }
+        };
+        let replacement = async {
+            drop(timeout(SUSPECT_AFTER, own.clone()).await);
+            let mut probes: FuturesUnordered<_> = others.into_iter().map(&probe).collect();
+            while let Some((server, result)) = probes.next().await {
+                if let Ok(listed) = result {
+                    let own =
+                        timeout(GRACE, own.clone()).await.unwrap_or_else(|_| Err("it does not respond".to_owned()));
+                    return (own, Some((server, listed)));
+                }
+            }
+            (own.clone().await, None)
+        };
+        let outcome = tokio::select! {
+            biased;
+            listed = is_well => (Ok(listed), None),
+            outcome = replacement => outcome,
+        };
+        match outcome {
+            (Ok(listed), _) => self.learn(listed),
+            (Err(error), Some((server, listed))) => {
+                if replace(&self.current, &current, &server) {
+                    tracing::warn!(
+                        from = current,
+                        to = server,
+                        error,
+                        "a server failed its health check; failing over"
+                    );
+                }
+                self.learn(listed);
+            }
+            (Err(error), None) => {
+                if !self.is_cut_off.swap(true, Ordering::Relaxed) {
+                    tracing::warn!(server = current, error, "no server responds");
+                }
+                return;
             }
         }
-        tracing::warn!(server = current, error, "no server responds");
+        if self.is_cut_off.swap(false, Ordering::Relaxed) {
+            tracing::info!(server = *self.current.borrow(), "a server responds again");
+        }
     }
 
     /// Closes all connections, so that their clients open new ones.
-    pub(crate) fn reconnect(&self) {
+    pub fn reconnect(&self) {
+        self.prober.reconnect();
         self.current.send_modify(|_| {});
     }
 
-    fn learn(&self, mut listed: Vec<String>) {
-        let mut servers = self.servers.borrow_mut();
+    /// Adds servers that the cluster lists. At most 16 are known; those that have not been listed for longest are dropped.
+    pub fn learn(&self, mut listed: Vec<String>) {
+        let mut servers = self.known();
         servers.retain(|server| !listed.contains(server));
         listed.append(&mut servers);
         listed.truncate(SERVERS_MAX);
         *servers = listed;
     }
 
+    /// Forgets all other servers than these.
+    pub(crate) fn reset(&self, servers: Vec<String>) {
+        let current = self.current.borrow().clone();
+        if let Some(first) = servers.first().filter(|_| !servers.contains(&current)) {
+            replace(&self.current, &current, first);
+        }
+        *self.known() = servers;
+    }
+
     /// Never returns.
-    pub(crate) async fn serve(&self, listener: TcpListener) {
+    #[fairlead_task::compiled_once]
+    pub async fn serve(&self, listener: &TcpListener) {
         let mut connections = JoinSet::new();
         loop {
             tokio::select! {
@@ -132,8 +211,16 @@ async fn connect(
 /// A failure closes the client's connection, which the client reports.
 async fn forward(mut client: TcpStream, current: watch::Sender<String>, servers: Vec<String>) {
     let mut changes = current.subscribe();
-    let first = changes.borrow_and_update().clone();
-    let Ok((address, mut server)) = connect(&current, first.clone(), servers).await else { return };
+    let (first, connected) = loop {
+        let first = changes.borrow_and_update().clone();
+        // A server that has vanished lets the attempt wait, and nothing has been sent to it yet.
+        tokio::select! {
+            biased;
+            connected = connect(&current, first.clone(), servers.clone()) => break (first, connected),
+            _ = changes.changed() => {}
+        }
+    };
+    let Ok((address, mut server)) = connected else { return };
     if address != first && *current.borrow() == address {
         changes.mark_unchanged();
     }
@@ -157,6 +244,8 @@ async fn forward(mut client: TcpStream, current: watch::Sender<String>, servers:
 
 #[cfg(test)]
 mod tests {
+    use std::future::ready;
+
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
@@ -165,6 +254,27 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         (listener, address)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn check_leaves_a_server_that_hangs_but_not_one_that_is_as_slow_as_the_others() {
+        const NEVER: u64 = 1_000_000;
+        // The milliseconds after which `a` and `b` respond, the choice, and the duration of the check.
+        for (times, expected, duration) in [
+            ([1400, 0], "a", 1400),
+            ([NEVER, 0], "b", 1800),
+            ([4100, 4000], "a", 4100),
+            ([4000, NEVER], "a", 4000),
+            ([NEVER, NEVER], "a", 6500),
+        ] {
+            let (balancer, begun) = (Balancer::new(vec!["a".into(), "b".into()]), tokio::time::Instant::now());
+            let probe = |server: String| async move {
+                tokio::time::sleep_until(begun + Duration::from_millis(times[usize::from(server == "b")])).await;
+                Ok(Vec::new())
+            };
+            balancer.check_with(probe).await;
+            assert_eq!((&*balancer.servers()[0], begun.elapsed().as_millis()), (expected, duration), "{times:?}");
+        }
     }
 
     #[tokio::test]
@@ -179,19 +289,21 @@ mod tests {
             (client, accepted)
         };
         let test = async {
-            balancer.check(async |_| Ok(vec![b.clone(), a.clone()])).await;
+            balancer.check_with(|_| ready(Ok(vec![b.clone(), a.clone()]))).await;
             let (mut client, mut accepted) = greeted_by(&first).await;
-            balancer.check(async |_| Err("down".to_owned())).await;
+            balancer.check_with(|_| ready(Err("down".to_owned()))).await;
             accepted.write_u8(8).await.unwrap();
             assert_eq!(client.read_u8().await.unwrap(), 8);
 
-            balancer.check(async |server| if server == b { Ok(vec![b.clone()]) } else { Err("down".to_owned()) }).await;
+            balancer
+                .check_with(|server| ready(if server == b { Ok(vec![b.clone()]) } else { Err("down".to_owned()) }))
+                .await;
             assert!(client.read_u8().await.is_err());
             greeted_by(&second).await;
             assert_eq!(balancer.servers(), [b.clone(), a.clone()]);
         };
         tokio::select! {
-            () = balancer.serve(front) => unreachable!(),
+            () = balancer.serve(&front) => unreachable!(),
             result = timeout(Duration::from_secs(120), test) => result.unwrap(),
         }
     }
@@ -216,7 +328,7 @@ mod tests {
             assert_eq!(*balancer.current.borrow(), b);
         };
         tokio::select! {
-            () = balancer.serve(front) => unreachable!(),
+            () = balancer.serve(&front) => unreachable!(),
             result = timeout(Duration::from_secs(120), test) => result.unwrap(),
         }
     }
