@@ -69,7 +69,8 @@ pub async fn run(spec: &Spec, log_error: Option<String>, shutdown: CancellationT
     let reachability = Reachability::default();
     let probe = async {
         if let Some(config) = spec.probes {
-            shutdown.run_until_cancelled(reachability.run(config, &context, None, &problems)).await;
+            let slices = Some(context.informer::<EndpointSlice>().lister());
+            shutdown.run_until_cancelled(reachability.run(config, &context, slices, &problems)).await;
         }
     };
     // The socket is released after the DNS port and the TUN device, which a successor then finds free.

@@ -9,6 +9,7 @@ mod detector;
 mod probe;
 #[cfg(test)]
 mod reachability_test;
+mod reboots;
 mod targets;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,7 @@ use tokio::sync::watch;
 pub(crate) use address::set_probe_address;
 use detector::{Detector, TICK};
 use probe::{DISCARD_PORT, Prober, batch_socket};
+use reboots::Reboots;
 pub(crate) use targets::Path;
 use targets::Targets;
 
@@ -81,8 +83,13 @@ fn servers(slices: &Lister<EndpointSlice>) -> BTreeMap<Ipv4Addr, u16> {
     if servers.len() > 1 { servers } else { BTreeMap::new() }
 }
 
+fn endpoints(slices: &Lister<EndpointSlice>) -> Vec<Ipv4Addr> {
+    let all = slices.list();
+    all.iter().flat_map(|slice| slice.endpoints()).filter_map(|it| it.addresses().first()?.parse().ok()).collect()
+}
+
 impl Reachability {
-    /// Never returns. With `slices`, the apiservers are probed too.
+    /// Never returns. `slices` show the apiservers, and the endpoints that a reboot has ended.
     pub(crate) async fn run(
         &self,
         config: Config,
@@ -96,7 +103,7 @@ impl Reachability {
         let mut changes = nodes.changes(None);
         nodes.synced().await;
         let mut targets = Targets { path: config.path, nodes: Vec::new(), servers: BTreeMap::new() };
-        let (mut detector, mut failure) = (Detector::default(), None);
+        let (mut detector, mut reboots, mut failure) = (Detector::default(), Reboots::default(), None);
         loop {
             let mut have_nodes_changed = false;
             while let Some(delta) = tokio::task::coop::unconstrained(changes.next()).now_or_never().flatten() {
@@ -128,15 +135,21 @@ impl Reachability {
                 problems.set(PART, &failed);
                 failure = failed;
             }
+            detector.has_changed |= reboots.tick();
             if std::mem::take(&mut detector.has_changed) {
                 detector.watch(&targets.addresses(&detector));
-                self.publish(targets.verdict(&detector));
+                let (lost, ranges) = targets.verdict(&detector);
+                let boot_id =
+                    |name: &str| nodes.lister().named("", name).map(|it| boot_id(&it).to_owned()).unwrap_or_default();
+                let known = slices.as_ref().filter(|_| config.path != Path::Foreign);
+                let gone = reboots.update(&lost, boot_id, || known.map(endpoints).unwrap_or_default());
+                self.publish(lost, ranges.into_iter().chain(gone.into_iter().map(|it| it..=it)).collect());
             }
             tokio::time::sleep(TICK).await;
         }
     }
 
-    fn publish(&self, (nodes, addresses): (Vec<Member>, Unreachable)) {
+    fn publish(&self, nodes: Vec<Member>, addresses: Unreachable) {
         self.addresses.send_if_modified(|old| std::mem::replace(old, addresses) != *old);
         let names = |nodes: &[Member]| std::collections::BTreeSet::from_iter(nodes.iter().map(|it| it.name.clone()));
         let (new, old) = (names(&nodes), names(&self.nodes.send_replace(nodes)));

@@ -149,7 +149,23 @@ fn an_apiserver_and_an_address_that_two_nodes_report_are_judged_by_their_own_pro
         [[198, 18, 0, 2], [10, 1, 4, 0]].into_iter().for_each(|address| detector.responded(address.into()));
     }
     let (nodes, avoided) = targets.verdict(&detector);
+    let avoided = Unreachable::from_iter(avoided);
     assert_eq!(Vec::from_iter(nodes.iter().map(|node| &*node.name)), ["n2", "n3", "n5"]);
     assert_eq!(Vec::from_iter((0..10).filter(|last| avoided.contains([198, 18, 0, *last].into()))), [5, 9]);
     assert_eq!(Vec::from_iter((0..10).filter(|third| avoided.contains([10, 1, *third, 255].into()))), [2, 3, 5]);
+}
+
+#[test]
+fn the_earlier_endpoints_of_a_node_that_has_rebooted_are_avoided_for_a_while() {
+    let [old, new, elsewhere] = [[10, 1, 2, 5], [10, 1, 2, 6], [10, 1, 3, 5]].map(Ipv4Addr::from);
+    let mut reboots = Reboots::default();
+    let mut update =
+        |lost: &[Member], boot: &str, endpoint| reboots.update(lost, |_| boot.into(), || vec![endpoint, elsewhere]);
+    assert!(update(&[member(2)], "first", old).is_empty());
+    assert!(update(&[], "first", old).is_empty(), "it was only cut off");
+    assert!(update(&[member(2)], "first", old).is_empty());
+    assert!(update(&[member(2)], "second", new).is_empty());
+    assert_eq!(update(&[], "second", new), [old]);
+    assert_eq!((1..1_000).find(|_| reboots.tick()), Some(120));
+    assert!(reboots.update(&[], |_| "second".into(), Vec::new).is_empty());
 }

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
 
-use fairlead_services::Unreachable;
 use serde::{Deserialize, Serialize};
 
 use super::detector::Detector;
@@ -45,7 +45,7 @@ impl Targets {
     }
 
     /// The unreachable nodes, and all addresses to avoid.
-    pub(super) fn verdict(&self, detector: &Detector) -> (Vec<Member>, Unreachable) {
+    pub(super) fn verdict(&self, detector: &Detector) -> (Vec<Member>, Vec<RangeInclusive<Ipv4Addr>>) {
         let (lost, reached): (Vec<&Member>, Vec<_>) =
             self.nodes.iter().partition(|node| detector.is_unreachable(self.deciding(node, detector)));
         // A machine that was renamed has two Nodes with one address.
