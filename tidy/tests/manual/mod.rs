@@ -24,10 +24,9 @@ const SIGNPOSTS: [&str; 6] =
     ["cluster-archive.md", "cluster.md", "components.md", "external-store.md", "production.md", "recovery.md"];
 
 /// Pages that a crate's head still names by their former path, with their present one.
-const MOVED: [(&str, &str); 12] = [
+const MOVED: [(&str, &str); 11] = [
     ("certificates.md", "store/certificates.md"),
     ("chaos-guarantees.md", "chaos/control-plane-guarantees.md"),
-    ("cloud-controllers.md", "cluster/cloud-controllers.md"),
     ("dashboard.md", "cluster/dashboard.md"),
     ("dns.md", "cluster/dns.md"),
     ("federation.md", "cluster/federation.md"),
