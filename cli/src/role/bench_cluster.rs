@@ -10,7 +10,7 @@ pub(crate) enum Command {
     Cluster(fairlead_cluster_bench::Args),
     /// Measure a whole cluster of 5,000 fake nodes and 150,000 pods.
     Envelope(fairlead_cluster_bench::envelope::Args),
-    /// Measure what clients notice when a leader is killed, paused or stopped, beside etcd and Kubernetes.
+    /// Measure what clients notice when a leader is killed, paused, stopped or loses power, beside etcd and Kubernetes.
     Failover(fairlead_cluster_bench::failover::Args),
     /// Measure a federation's hub with 100 simulated members and 1,000 Deployments, and with a tenth of that.
     Federation(fairlead_cluster_bench::federation::Args),

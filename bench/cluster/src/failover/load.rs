@@ -260,6 +260,7 @@ fn figures(writes: &[Write], struck: Instant) -> Round {
         watch_delay_seconds: longest(&mut events),
         writes: writes.len(),
         errors: BTreeMap::new(),
+        ..Round::default()
     }
 }
 

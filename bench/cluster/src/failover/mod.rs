@@ -1,10 +1,13 @@
-//! `fairlead bench failover`: what clients notice when a leader is killed, paused or stopped.
+//! `fairlead bench failover`: what clients notice when a leader is killed, paused or stopped, or its machine loses power.
 //!
 //! Each fault gets a new cluster of each side, with default flags, and is repeated on it. The victim returns between rounds.
+//! Only a power loss gets a new cluster for each round.
 
 mod cluster;
 mod controllers;
 mod load;
+mod machines;
+mod outage;
 mod table;
 
 use std::path::{Path, PathBuf};
@@ -15,7 +18,7 @@ use clap::ValueEnum as _;
 use fairlead_assembly::Component;
 use fairlead_bench_common::command::{FAILED, PRECONDITION, print, save, until_interrupted};
 use fairlead_bench_common::control_plane::KUBECONFIG;
-use fairlead_bench_common::error::{During as _, Error, Result};
+use fairlead_bench_common::error::{During as _, Error, Result, require};
 use fairlead_bench_common::program::{Program, fairlead_path};
 use fairlead_bench_common::sandbox::Sandbox;
 use rustix::process::Signal;
@@ -27,6 +30,7 @@ use self::table::{Round, Row, Run, Table};
 
 /// The longest that a round may take, with its share of the cluster's start.
 const ROUND_WITHIN: Duration = Duration::from_secs(180);
+const POWER_LOSS_WITHIN: Duration = Duration::from_secs(400);
 
 /// The flags of `fairlead bench failover`.
 #[derive(Debug, clap::Args)]
@@ -69,6 +73,8 @@ enum Fault {
     ControllersKill,
     /// It is stopped with SIGTERM.
     ControllersStop,
+    /// The leading one of three servers loses power under an application; needs root.
+    ServerPowerLoss,
 }
 
 impl Fault {
@@ -79,12 +85,13 @@ impl Fault {
             Fault::ControllersKill | Fault::ControllersStop => {
                 &[Component::Store, Component::Apiserver, Component::Controllers]
             }
+            Fault::ServerPowerLoss => &[],
         }
     }
 
     fn signal(self) -> Signal {
         match self {
-            Fault::StoreKill | Fault::ApiStoreKill | Fault::ControllersKill => Signal::KILL,
+            Fault::StoreKill | Fault::ApiStoreKill | Fault::ControllersKill | Fault::ServerPowerLoss => Signal::KILL,
             Fault::StorePause => Signal::STOP,
             Fault::StoreRestart | Fault::ControllersStop => Signal::TERM,
         }
@@ -120,7 +127,16 @@ fn plan(args: &Args) -> Result<(Vec<Step>, Table)> {
     let (mut steps, mut versions) = (Vec::new(), Vec::new());
     for &fault in Fault::value_variants().iter().filter(|fault| args.only.is_empty() || args.only.contains(fault)) {
         let ours = fault.components().iter().map(|component| Program::fairlead(&fairlead, component.command()));
-        let sides = [Ok(ours.collect::<Vec<_>>()), fault.components().iter().map(upstream).collect()];
+        let sides = if fault == Fault::ServerPowerLoss {
+            let obstacle = machines::obstacle();
+            require(
+                args.only.is_empty() || obstacle.is_none(),
+                format_args!("server-power-loss {}", obstacle.unwrap_or_default()),
+            )?;
+            [obstacle.map_or_else(|| Ok(vec![Program::fairlead(&fairlead, "server")]), Err), Err("not measured")]
+        } else {
+            [Ok(ours.collect::<Vec<_>>()), fault.components().iter().map(upstream).collect()]
+        };
         for program in sides.iter().flatten().flatten() {
             let version = program.version()?;
             if !versions.contains(&version) {
@@ -141,9 +157,14 @@ async fn measure(args: &Args, plan: Vec<Step>, mut table: Table) -> Result<u8> {
         for (run, programs) in runs.iter_mut().zip(sides) {
             run.absent = programs.as_ref().err().copied();
             let Ok(programs) = programs else { continue };
-            let sandbox = Sandbox::new(false)?;
-            let rounds = Box::pin(repeat(&sandbox, &programs, fault, args.repetitions));
-            match sandbox.supervise(ROUND_WITHIN * u32::from(args.repetitions), rounds).await {
+            let rounds = if fault == Fault::ServerPowerLoss {
+                Box::pin(lose_power(&fairlead_path(args.fairlead.as_deref())?, args.repetitions)).await
+            } else {
+                let sandbox = Sandbox::new(false)?;
+                let rounds = Box::pin(repeat(&sandbox, &programs, fault, args.repetitions));
+                sandbox.supervise(ROUND_WITHIN * u32::from(args.repetitions), rounds).await
+            };
+            match rounds {
                 Ok(rounds) => run.rounds = rounds,
                 Err(error) => run.error = Some(error.to_string()),
             }
@@ -156,6 +177,15 @@ async fn measure(args: &Args, plan: Vec<Step>, mut table: Table) -> Result<u8> {
     }
     print(&table.errors())?;
     Ok(table.rows.iter().any(|row| row.fairlead.error.is_some() || row.upstream.error.is_some()).into())
+}
+
+async fn lose_power(fairlead: &Path, repetitions: u16) -> Result<Vec<Round>> {
+    let mut rounds = Vec::new();
+    for _ in 0..repetitions {
+        let sandbox = Sandbox::new(true)?;
+        rounds.push(sandbox.supervise(POWER_LOSS_WITHIN, outage::measure(&sandbox, fairlead)).await?);
+    }
+    Ok(rounds)
 }
 
 /// The time before a round's fault. It varies, so that the faults meet the programs' timers in different phases.

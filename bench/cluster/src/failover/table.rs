@@ -7,6 +7,7 @@ use fairlead_bench_common::report::{Machine, median};
 use serde::Serialize;
 
 use super::Fault;
+use super::outage::Route;
 
 /// What one fault cost.
 #[derive(Default, Serialize)]
@@ -19,6 +20,9 @@ pub(super) struct Round {
     pub(super) writes: usize,
     /// The number of failed writes for each message.
     pub(super) errors: BTreeMap<String, usize>,
+    /// After a power loss, for how long requests have failed.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) outage_seconds: BTreeMap<Route, f64>,
 }
 
 /// One side of a row. It has rounds only if it is neither absent nor invalid.
@@ -50,6 +54,7 @@ enum Figure {
     Failed,
     Slowest,
     WatchDelay,
+    Outage(Route),
 }
 
 #[derive(Clone, Copy)]
@@ -67,6 +72,10 @@ impl Figure {
             Figure::Failed => "failed writes",
             Figure::Slowest => "slowest write",
             Figure::WatchDelay => "median watch delay",
+            Figure::Outage(Route::Service) => "requests to a Service fail for",
+            Figure::Outage(Route::Ingress) => "requests to an Ingress fail for",
+            Figure::Outage(Route::LoadBalancer) => "a load balancer's address is dead for",
+            Figure::Outage(Route::Api) => "pods' calls to the API fail for",
         }
     }
 
@@ -77,6 +86,9 @@ impl Figure {
             Figure::Failed => each(|it| it.errors.values().sum::<usize>() as f64).into_iter().reduce(|a, b| a + b),
             Figure::Slowest => each(|it| it.slowest_seconds).into_iter().reduce(f64::max),
             Figure::WatchDelay => median(&each(|it| it.watch_delay_seconds)),
+            Figure::Outage(route) => {
+                run.rounds.iter().filter_map(|it| it.outage_seconds.get(&route).copied()).reduce(f64::max)
+            }
         }
     }
 
@@ -109,6 +121,9 @@ impl Fault {
             Fault::ApiStoreKill => of_writes(Target::None, Target::Seconds(0.5)),
             Fault::ControllersKill => vec![(Figure::Gap, Target::Seconds(2.0))],
             Fault::ControllersStop => vec![(Figure::Gap, Target::Seconds(0.3))],
+            Fault::ServerPowerLoss => [Route::Service, Route::Ingress, Route::LoadBalancer, Route::Api]
+                .map(|route| (Figure::Outage(route), Target::Seconds(5.0)))
+                .into(),
         }
     }
 }
