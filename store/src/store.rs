@@ -422,6 +422,7 @@ fn context(
     stop: &CancellationToken,
     extras: rpc::Extras,
 ) -> rpc::Context {
+    crate::quota::warn_if_untested(config.quota_backend_bytes);
     let parts = rpc::Parts {
         consensus: Arc::new(running.handle.clone()),
         mvcc: rooms.mvcc.clone(),

@@ -33,7 +33,8 @@ pub(crate) fn load_snapshot(
 ) -> Result<(), Error> {
     let mut backend = Backend::open(path)?;
     backend.compact_revision = compact_at.unwrap_or(backend.compact_revision);
-    load(&mut backend, engine, Checkpoints::Kept, progress)
+    let importer = Importer::new(engine, backend.compact_revision)?.with_values_apart();
+    load_with(importer, &mut backend, engine, Checkpoints::Kept, progress)
 }
 
 /// Like [`load_snapshot`], with the keys as of revision `until`, and with the file's position in the log.
@@ -95,7 +96,16 @@ pub(super) fn load(
     checkpoints: Checkpoints,
     progress: Option<Progress>,
 ) -> Result<(), Error> {
-    let mut importer = Importer::new(engine, backend.compact_revision)?;
+    load_with(Importer::new(engine, backend.compact_revision)?, backend, engine, checkpoints, progress)
+}
+
+fn load_with(
+    mut importer: Importer<'_>,
+    backend: &mut Backend,
+    engine: &dyn Engine,
+    checkpoints: Checkpoints,
+    progress: Option<Progress>,
+) -> Result<(), Error> {
     let mut out = Output { engine, batch: Batch::default() };
     // Auth records need this version, and it must not depend on what one member's database happens to hold.
     out.put(Family::Meta, meta::CLUSTER_VERSION, version::OPERATIONS.to_be_bytes().to_vec())?;

@@ -36,13 +36,14 @@ pub(crate) fn live_record<'v>(
         return Ok(None);
     };
     let key_row = schema::key(kv.key);
-    let points_here = |value: Bytes| {
-        // A row that does not decode may point here, so the record is kept.
-        let Ok(found) = read_latest(&key_row, &value) else { return true };
-        found.parts != Parts::All && Some(found.revision) == schema::read_revision(row).map(Revision::from)
-    };
-    let is_live = latest(&key_row)?.is_some_and(points_here);
+    let at = schema::read_revision(row).map(Revision::from);
+    let is_live = latest(&key_row)?.is_some_and(|value| points_to((&key_row, &value), at));
     Ok(record.filter(|_| is_live))
+}
+
+/// Whether a row of Latest has its value apart at the revision `at`. One that does not decode may, so the record is kept.
+pub(super) fn points_to((row, value): (&[u8], &[u8]), at: Option<Revision>) -> bool {
+    read_latest(row, value).map_or(true, |found| found.parts != Parts::All && Some(found.revision) == at)
 }
 
 /// The record in a row of History, unless that is a stub.

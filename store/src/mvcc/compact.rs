@@ -35,7 +35,7 @@ use super::count::build_fences;
 use super::earlier::chunk_row;
 use super::error::Error;
 use super::key_row::read_grave;
-use super::layout::Layout;
+use super::layout::{APART_BYTES_MIN, Layout};
 use super::live::stop_at_error;
 use super::record::{KeyValue, kv_offset};
 use super::revision::{Compaction, NEVER_COMPACTED, Revision};
@@ -339,6 +339,8 @@ struct Sorted {
     batch: Batch,
     /// Graves that go unless apply has dug them anew: row, tombstone.
     graves: Vec<(Bytes, Revision)>,
+    /// Large records that go to Base if they are live: their key's row, their revision, and the record.
+    large: Vec<(Bytes, Revision, Bytes)>,
     /// The first row that was not looked at; `None` where all were.
     next: Option<Revision>,
     /// Versions that this compaction takes away, as etcd counts them: each that another has replaced, and tombstones.
@@ -359,8 +361,16 @@ impl Sorted {
         checksum: Option<HistoryChecksum>,
         rows_max: usize,
     ) -> Result<Sorted, Error> {
-        let mut sorted =
-            Sorted { batch: Batch::default(), graves: Vec::new(), next: None, removed: 0, rows: 0, bytes: 0, checksum };
+        let mut sorted = Sorted {
+            batch: Batch::default(),
+            graves: Vec::new(),
+            large: Vec::new(),
+            next: None,
+            removed: 0,
+            rows: 0,
+            bytes: 0,
+            checksum,
+        };
         let from = schema::revision(progress.next.main, progress.next.sub);
         let to = schema::revision(running.ceiling + 1, 0);
         let mut result = Ok(());
@@ -377,7 +387,9 @@ impl Sorted {
             });
             stop_at_error(&mut result, step)
         })?;
-        result.map(|()| sorted)
+        result?;
+        sorted.copy_live(view)?;
+        Ok(sorted)
     }
 
     fn look_at(
@@ -423,9 +435,19 @@ impl Sorted {
         if schema::has_flag(value, schema::FLAG_CHUNK) {
             self.batch.delete(Family::Graves, chunk_row(kv()?.key, at));
         }
-        let latest = |row: &[u8]| view.snapshot().get(Family::Latest, row);
-        if let Some(record) = apart::live_record(Family::History, (&row, value), latest)? {
-            self.batch.put(Family::Base, base_row(at), Bytes::copy_from_slice(record));
+        if let Some(record) = apart::record_of_event(value).filter(|record| record.len() >= APART_BYTES_MIN) {
+            self.large.push((schema::key(kv()?.key), at, Bytes::copy_from_slice(record)));
+        }
+        Ok(())
+    }
+
+    /// Copies the large records that their keys still point to. Looking these up together is cheaper.
+    fn copy_live(&mut self, view: &View<'_>) -> Result<(), Error> {
+        let rows: Vec<Bytes> = self.large.iter().map(|(row, ..)| row.clone()).collect();
+        for ((row, at, record), latest) in self.large.drain(..).zip(view.snapshot().get_many(Family::Latest, &rows)?) {
+            if latest.is_some_and(|latest| apart::points_to((&row, &latest), Some(at))) {
+                self.batch.put(Family::Base, base_row(at), record);
+            }
         }
         Ok(())
     }

@@ -11,10 +11,12 @@ use std::mem;
 use bytes::Bytes;
 
 use super::compact::Progress;
+use super::earlier::List;
 use super::error::Error;
 use super::export::StoredVersion;
 use super::key_row::{read_grave, read_latest};
-use super::record::{Change, KeyValue};
+use super::layout::Layout;
+use super::record::{Change, KeyRow, KeyValue};
 use super::revision::{Compaction, FIRST_REVISION, NEVER_COMPACTED, Revision, State};
 use super::size::row_bytes;
 use crate::engine::schema::{self, HistoryHeader};
@@ -50,15 +52,24 @@ impl From<engine::Error> for ImportError {
 /// A key's newest change so far.
 #[derive(Clone)]
 enum Newest {
-    Live(Revision, Bytes),
+    Live(Version),
     /// With its tombstone, unless that is below the compact revision.
     Absent(Option<Revision>),
+}
+
+#[derive(Clone)]
+struct Version {
+    revision: Revision,
+    /// It may lack the value if that is apart.
+    record: Bytes,
+    record_bytes: usize,
 }
 
 /// An import in progress.
 pub(crate) struct Importer<'a> {
     engine: &'a dyn Engine,
     compacted: i64,
+    layout: Layout,
     state: State,
     last: Option<Revision>,
     batch: Batch,
@@ -79,12 +90,19 @@ impl<'a> Importer<'a> {
         Ok(Importer {
             engine,
             compacted: compact_revision.max(NEVER_COMPACTED),
+            layout: Layout::default(),
             state: State { revision: compact_revision.max(FIRST_REVISION), ..State::EMPTY },
             last: None,
             batch: Batch::default(),
             batch_bytes: 0,
             pending: HashMap::new(),
         })
+    }
+
+    /// Writes format 3, which stores a large value once and in revision order. Otherwise RocksDB has to sort a second copy by key.
+    pub(crate) fn with_values_apart(mut self) -> Importer<'a> {
+        self.layout.raise(schema::FORMAT_3_CLUSTER_VERSION, FIRST_REVISION, &mut self.batch);
+        self
     }
 
     /// Takes the next row of the bucket, whatever its revision.
@@ -159,7 +177,8 @@ impl<'a> Importer<'a> {
         let row = schema::key(key);
         if let Some(value) = self.engine.get(Family::Latest, &row)? {
             let found = read_latest(&row, &value)?;
-            return Ok(Newest::Live(found.revision, value.slice_ref(found.kv)));
+            let (revision, record_bytes) = (found.revision, found.record_bytes());
+            return Ok(Newest::Live(Version { revision, record: value.slice_ref(found.kv), record_bytes }));
         }
         let grave = self.engine.get(Family::Graves, &row)?;
         Ok(Newest::Absent(grave.map(|value| read_grave(&row, &value)).transpose()?.map(|grave| grave.revision)))
@@ -167,9 +186,16 @@ impl<'a> Importer<'a> {
 
     fn write(&mut self, kv: &KeyValue<'_>, at: Revision, delete: bool, before: Newest) -> Result<(), Error> {
         let header = self.account(kv, at, delete, &before);
-        let change = Change::new(kv, at, header);
+        let is_apart = !delete && self.layout.keeps_apart(at, row_bytes(kv.encoded_len()));
+        let change = match is_apart {
+            true => Change::with_flags(kv, at, header, 0, KeyRow::Apart(List::UNKNOWN)),
+            false => Change::new(kv, at, header),
+        };
+        if is_apart && at.main <= self.compacted {
+            self.batch.put(Family::Base, change.history_key.clone(), change.kv.clone());
+        }
         match before {
-            Newest::Live(revision, record) => self.release(revision, record, at)?,
+            Newest::Live(replaced) => self.release(replaced, at)?,
             Newest::Absent(Some(_)) => self.batch.delete(Family::Graves, change.key_row.clone()),
             Newest::Absent(None) => {}
         }
@@ -188,7 +214,7 @@ impl<'a> Importer<'a> {
             if kv.lease != 0 {
                 self.batch.put(Family::LeaseKeys, schema::lease_key(kv.lease, kv.key), Bytes::new());
             }
-            Newest::Live(at, change.kv.clone())
+            Newest::Live(Version { revision: at, record: change.kv.clone(), record_bytes: change.kv.len() })
         };
         self.pending.insert(change.key(), newest);
         Ok(())
@@ -197,7 +223,7 @@ impl<'a> Importer<'a> {
     /// Counts a change, and returns the header of its row in History.
     fn account(&mut self, kv: &KeyValue<'_>, at: Revision, delete: bool, before: &Newest) -> HistoryHeader {
         let (existed, replaced, previous) = match before {
-            Newest::Live(revision, record) => (true, row_bytes(record.len()), Some(*revision)),
+            Newest::Live(version) => (true, row_bytes(version.record_bytes), Some(version.revision)),
             Newest::Absent(grave) => (false, 0, *grave),
         };
         self.state.count(i64::from(!delete) - i64::from(existed));
@@ -222,13 +248,17 @@ impl<'a> Importer<'a> {
     }
 
     /// Detaches the version that the change `at` replaces from its lease, and keeps it if it is live at the compact revision.
-    fn release(&mut self, revision: Revision, record: Bytes, at: Revision) -> Result<(), Error> {
+    fn release(&mut self, Version { revision, record, record_bytes }: Version, at: Revision) -> Result<(), Error> {
         let row = schema::revision(revision.main, revision.sub);
         let kv = KeyValue::read(&record).ok_or_else(|| Error::undecodable(Family::Latest, &row))?;
         if kv.lease != 0 {
             self.batch.delete(Family::LeaseKeys, schema::lease_key(kv.lease, kv.key));
         }
-        if revision.main <= self.compacted && at.main > self.compacted {
+        if self.layout.keeps_apart(revision, row_bytes(record_bytes)) {
+            if at.main <= self.compacted {
+                self.batch.delete(Family::Base, row.to_vec());
+            }
+        } else if revision.main <= self.compacted && at.main > self.compacted {
             self.batch_bytes += record.len();
             self.batch.put(Family::Base, row.to_vec(), record);
         }

@@ -39,7 +39,10 @@ pub(super) fn bucket(model: &Model, stage: Compacted) -> Vec<BucketRow> {
 }
 
 pub(super) fn import(engine: &dyn Engine, compacted: i64, rows: &[BucketRow]) -> Result<i64, ImportError> {
-    let mut importer = Importer::new(engine, compacted)?;
+    import_with(Importer::new(engine, compacted)?, rows)
+}
+
+pub(super) fn import_with(mut importer: Importer<'_>, rows: &[BucketRow]) -> Result<i64, ImportError> {
     for (revision, tombstone, record) in rows {
         importer.push(StoredVersion { revision: *revision, tombstone: *tombstone, record })?;
     }

@@ -88,6 +88,7 @@ pub(crate) use rebuild::{has_history_after, inline_values, rebuild, rebuild_with
 pub(crate) use revision::State;
 pub use revision::{Revision, revision_of};
 pub use size::Sizes;
+pub(crate) use store::bytes_in_use;
 pub use store::{Config, Mvcc};
 pub use view::View;
 pub use writer::{Answer, Group, Writer};

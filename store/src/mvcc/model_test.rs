@@ -424,7 +424,9 @@ impl<C: Crashing> World<C> {
     fn import(&self, stage: Compacted) -> Mvcc {
         let engine = Arc::new(MemEngine::new());
         grant_leases(&*engine);
-        let revision = import_test::import(&*engine, self.model.compact, &import_test::bucket(&self.model, stage));
+        let importer = super::Importer::new(&*engine, self.model.compact).expect("it is empty");
+        let importer = if self.model.revision % 2 == 0 { importer.with_values_apart() } else { importer };
+        let revision = import_test::import_with(importer, &import_test::bucket(&self.model, stage));
         assert_eq!(revision.expect("imported"), self.model.revision);
         assert_eq!(check(&rows_of(&*engine.snapshot())), Ok(()));
         Mvcc::open(engine, config()).expect("opens").0

@@ -197,6 +197,11 @@ impl Mvcc {
         self.shared.bulk_deletes.load(Ordering::Relaxed)
     }
 
+    #[cfg(test)]
+    pub(crate) fn pretend_bulk_deletes(&self, keys: usize) {
+        self.shared.bulk_deletes.store(keys, Ordering::Relaxed);
+    }
+
     /// The size of the database, as etcd means it.
     #[must_use]
     pub fn sizes(&self) -> Sizes {
@@ -250,6 +255,11 @@ fn load_state(engine: &dyn Engine) -> Result<State, Error> {
         state.keys = Some(keys);
     }
     Ok(state)
+}
+
+/// The bytes of the keys and of the history that is not compacted.
+pub(crate) fn bytes_in_use(engine: &dyn Engine) -> Result<u64, Error> {
+    Ok(read_state(|key| engine.get(Family::Meta, key))?.account.sizes().in_use.unsigned_abs())
 }
 
 /// The record of where the store is; an empty store has none.

@@ -209,7 +209,7 @@ impl Consensus for Handle {
 
     async fn read_barrier(&self) -> Result<(), Unserved> {
         self.confirmed().await?;
-        match tokio::time::timeout(self.replica.timing.budget, self.reads.barrier()).await {
+        match self.replica.within_budget(std::pin::pin!(self.reads.barrier())).await {
             Ok(done) => done,
             Err(_) => {
                 self.replica.metrics.server.read_indexes_failed_total.inc();

@@ -250,6 +250,7 @@ pub(crate) async fn start_with(
         answers,
         archiving,
         tables,
+        mvcc,
         applied,
         timing,
         metrics,
@@ -273,8 +274,7 @@ pub(crate) async fn start_with(
     tasks.spawn_boxed(peers::members::follow(peers.clone(), members, replica.raft.clone(), shutdown.clone()));
     tasks.spawn_boxed(peers::probe::run(peers, shutdown.clone()));
     tasks.spawn_boxed(proposer::run(Arc::clone(&node.writes), shutdown.clone()));
-    let sources =
-        fitness::monitor::Sources { log: opened.log.clone(), state: Arc::clone(&opened.state), reserve, mvcc };
+    let sources = fitness::monitor::Sources { log: opened.log.clone(), state: Arc::clone(&opened.state), reserve };
     let (leases, mut periods) = (Arc::clone(&node.leases), Periods::default());
     let age_leases = Box::new(move |sample| leases.age(&mut periods, sample));
     tasks.spawn_boxed(fitness::monitor::run(Arc::clone(&node.leadership), sources, age_leases));

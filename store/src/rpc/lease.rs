@@ -1,15 +1,19 @@
 //! Lease: grant and revoke through the log, renew and ask on the leader, list here.
 //!
-//! Promises: a renewal is answered only after proof of leadership, one answer per request, in order; it costs no log entry.
+//! Promises: a renewal is answered only after proof of leadership, one answer per request, in order but during a large delete; it costs no log entry.
 //! Does not: know when a lease ends (`lease::Lessor` on the leader does).
 //! Source: etcd `server/etcdserver/api/v3rpc/lease.go`, `server/etcdserver/v3_server.go`.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use bytes::Bytes;
 use fairlead_proto::served::etcdserverpb as pb;
-use futures::future::{BoxFuture, join_all};
-use futures::stream::BoxStream;
+use futures::future::{BoxFuture, MaybeDone, join_all};
+use futures::stream::{BoxStream, FuturesOrdered};
 use futures::{FutureExt, Stream as Items, StreamExt, TryStreamExt, stream};
 use pb::lease_server::Lease;
+use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Context;
@@ -24,6 +28,10 @@ use crate::quota;
 
 /// Renewals of one stream in flight at once.
 const RENEWALS_AT_ONCE_MAX: usize = 128;
+
+/// A renewal is overtaken after this time, while apply deletes so many keys.
+const OVERTAKE_AFTER: Duration = Duration::from_millis(200);
+const LARGE_DELETE_KEYS: usize = 4096;
 
 /// The service.
 #[derive(Clone)]
@@ -127,8 +135,7 @@ impl Lease for LeaseService {
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let leaderless = leaderless(&self.ctx, request.metadata());
-        let keeping =
-            KeepAlive { ctx: self.ctx.for_caller(&request), requests: request.into_inner().boxed(), leaderless };
+        let keeping = KeepAlive::new(self.ctx.for_caller(&request), request.into_inner().boxed(), leaderless);
         Ok(Response::new(keeping.into_stream().boxed()))
     }
 
@@ -154,12 +161,26 @@ impl Lease for LeaseService {
 /// One client's stream of renewals. Requests that have arrived are renewed together, so that they share a proof of
 /// leadership; the next ones are read once their responses have been taken.
 struct KeepAlive {
-    ctx: Context,
+    ctx: Arc<Context>,
     requests: BoxStream<'static, Result<pb::LeaseKeepAliveRequest, Status>>,
     leaderless: BoxFuture<'static, ()>,
+    overtaken: Overtaken,
 }
 
+type Renewed = Result<pb::LeaseKeepAliveResponse, Status>;
+
+/// Renewals that wait in tasks of their own, while later ones are answered.
+type Overtaken = FuturesOrdered<BoxFuture<'static, Renewed>>;
+
 impl KeepAlive {
+    fn new(
+        ctx: Context,
+        requests: BoxStream<'static, Result<pb::LeaseKeepAliveRequest, Status>>,
+        leaderless: BoxFuture<'static, ()>,
+    ) -> KeepAlive {
+        KeepAlive { ctx: Arc::new(ctx), requests, leaderless, overtaken: Overtaken::new() }
+    }
+
     fn into_stream(self) -> impl Items<Item = Result<pb::LeaseKeepAliveResponse, Status>> {
         let keeping = KeepAlive { requests: self.requests.fuse().boxed(), ..self };
         let batches = stream::try_unfold(keeping, |mut keeping| async move {
@@ -169,18 +190,28 @@ impl KeepAlive {
         batches.try_flatten()
     }
 
-    /// The results of the next requests, in order; empty when the client has no more requests.
-    async fn next(&mut self) -> Result<Vec<Result<pb::LeaseKeepAliveResponse, Status>>, Status> {
-        let KeepAlive { ctx, requests, leaderless } = self;
+    /// The results of the next requests; empty when the client has no more requests.
+    async fn next(&mut self) -> Result<Vec<Renewed>, Status> {
+        let KeepAlive { ctx, requests, leaderless, overtaken } = self;
         let renewals = async {
-            let Some(first) = requests.next().await else { return Vec::new() };
-            let mut batch = vec![first];
-            batch.extend(std::iter::from_fn(|| requests.next().now_or_never()?).take(RENEWALS_AT_ONCE_MAX - 1));
-            if batch.len() > 1 {
-                // Earlier responses go out first: a client that stops reading must not leave a batch suspended halfway.
-                tokio::task::yield_now().await;
+            loop {
+                let first = tokio::select! {
+                    biased;
+                    Some(renewed) = overtaken.next() => return vec![renewed],
+                    first = requests.next(), if overtaken.len() < RENEWALS_AT_ONCE_MAX => first,
+                };
+                let Some(first) = first else { return overtaken.next().await.into_iter().collect() };
+                let mut batch = vec![first];
+                batch.extend(std::iter::from_fn(|| requests.next().now_or_never()?).take(RENEWALS_AT_ONCE_MAX - 1));
+                if batch.len() > 1 {
+                    // Earlier responses go out first: a client that stops reading must not leave a batch suspended halfway.
+                    tokio::task::yield_now().await;
+                }
+                let renewed = renew_together(ctx, batch, overtaken).await;
+                if !renewed.is_empty() {
+                    return renewed;
+                }
             }
-            join_all(batch.into_iter().map(|request| renew(ctx, request))).await
         };
         tokio::select! {
             biased;
@@ -189,6 +220,35 @@ impl KeepAlive {
             results = renewals => Ok(results),
         }
     }
+}
+
+/// Returns the results in order. During a large delete it moves those that take long to `overtaken`: a client has one stream for all
+/// its leases, and would give the others up while the renewal of one waits for its revoke to be applied.
+async fn renew_together(
+    ctx: &Arc<Context>,
+    batch: Vec<Result<pb::LeaseKeepAliveRequest, Status>>,
+    overtaken: &mut Overtaken,
+) -> Vec<Renewed> {
+    let start = |request| {
+        let ctx = Arc::clone(ctx);
+        MaybeDone::Future(async move { renew(&ctx, request).await }.boxed())
+    };
+    let mut renewals: Vec<_> = batch.into_iter().map(start).collect();
+    while timeout(OVERTAKE_AFTER, join_all(&mut renewals)).await.is_err() && ctx.mvcc.bulk_deletes() < LARGE_DELETE_KEYS
+    {
+    }
+    let mut renewed = Vec::with_capacity(renewals.len());
+    for renewal in renewals {
+        match renewal {
+            MaybeDone::Done(result) => renewed.push(result),
+            MaybeDone::Future(waiting) => {
+                overtaken
+                    .push_back(fairlead_task::spawn(waiting).map(|ended| ended.unwrap_or(Err(STOPPED.into()))).boxed());
+            }
+            MaybeDone::Gone => unreachable!("no result has been taken"),
+        }
+    }
+    renewed
 }
 
 /// Requires a user, and unless it has the root role, that `check` accepts the keys of each lease.

@@ -31,7 +31,7 @@ fn keeper(lease: &LeaseService) -> Keeper {
     let (requests, incoming) = mpsc::channel(16);
     let requests_stream = ReceiverStream::new(incoming).boxed();
     let leaderless = Box::pin(std::future::pending());
-    let keeping = KeepAlive { ctx: lease.ctx.clone(), requests: requests_stream, leaderless };
+    let keeping = KeepAlive::new(lease.ctx.clone(), requests_stream, leaderless);
     Keeper { requests, responses: keeping.into_stream().boxed() }
 }
 
@@ -109,9 +109,26 @@ async fn keep_alives_that_arrive_together_are_renewed_in_bounded_batches() {
     *single.renewal_time.lock().unwrap() = round_trip;
     let ids = 0..3 * RENEWALS_AT_ONCE_MAX as i64;
     let requests = stream::iter(ids.clone().map(|id| Ok(pb::LeaseKeepAliveRequest { id }))).boxed();
-    let keeping = KeepAlive { ctx: lease.ctx.clone(), requests, leaderless: Box::pin(std::future::pending()) };
+    let keeping = KeepAlive::new(lease.ctx.clone(), requests, Box::pin(std::future::pending()));
     let begun = tokio::time::Instant::now();
     let renewed: Vec<i64> = keeping.into_stream().map_ok(|response| response.id).try_collect().await.unwrap();
     assert_eq!(renewed, ids.collect::<Vec<_>>());
     assert_eq!(begun.elapsed(), 3 * round_trip);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_renewal_is_overtaken_only_during_a_large_delete() {
+    for (deletes, expected) in [(0, [1, 2]), (LARGE_DELETE_KEYS, [2, 1])] {
+        let (lease, single) = service();
+        lease.ctx.mvcc.pretend_bulk_deletes(deletes);
+        let Keeper { requests, responses, .. } = keeper(&lease);
+        let renewed = fairlead_task::spawn(responses.map_ok(|response| response.id).try_collect::<Vec<_>>());
+        for (id, seconds) in [(1, 5), (2, 0)] {
+            *single.renewal_time.lock().unwrap() = Duration::from_secs(seconds);
+            requests.send(Ok(pb::LeaseKeepAliveRequest { id })).await.unwrap();
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        drop(requests);
+        assert_eq!(renewed.await.unwrap().unwrap(), expected);
+    }
 }

@@ -17,15 +17,18 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
-use super::batch::{Addressed, Batch, Output, Recorded, To, WatcherId};
+use super::batch::{Addressed, Output, Recorded, To, WatcherId};
 use super::config::Config;
-use super::index::Index;
+use super::index::{Index, Matched};
 use super::pass::{Found, Pass, Read};
 use super::pipe::Pipe;
 use super::recent::{HandOver, Recent};
 use super::stats::Stats;
 use super::watcher::{Place, Spec, Watcher};
 use crate::planted::{self, Bug};
+
+/// The watchers that were synced at some time.
+pub(super) type Audience = BTreeMap<WatcherId, Arc<Spec>>;
 
 /// One gRPC stream, as the groups see it.
 #[derive(Debug)]
@@ -134,32 +137,36 @@ impl Groups {
 
     /// Hands one chunk of whole revisions to the synced watchers. It follows what was published before without a gap.
     pub(super) fn publish(&mut self, chunk: &[Recorded]) {
-        let Some(last) = chunk.last() else { return };
-        let through = last.revision;
-        let mut matched: BTreeMap<u64, (&BTreeSet<WatcherId>, Batch)> = BTreeMap::new();
+        let matched = self.synced.batches(chunk);
+        let refused = deliver(&mut self.watchers, matched, chunk);
+        self.published_to_all_but(chunk, refused);
+    }
+
+    /// The synced watchers, so that a large chunk can be matched without the lock.
+    pub(super) fn audience(&self) -> Audience {
+        let synced = self.watchers.values().filter(|watcher| matches!(watcher.place, Place::Synced));
+        synced.map(|watcher| (watcher.id, Arc::clone(&watcher.spec))).collect()
+    }
+
+    /// Like [`Groups::publish`], with the batches of an earlier `audience`. Watchers that have been synced since read the chunk themselves.
+    pub(super) fn publish_matched(&mut self, chunk: &[Recorded], audience: &Audience, matched: Matched<'_>) {
+        let before = self.published;
+        let refused = deliver(&mut self.watchers, matched, chunk);
+        self.published_to_all_but(chunk, refused);
+        for (id, spec) in self.audience().into_iter().filter(|(id, _)| !audience.contains_key(id)) {
+            self.synced.remove(&spec.range, spec.filters, id);
+            let watcher = self.watchers.get_mut(&id).expect("an indexed watcher exists");
+            watcher.next = watcher.next.max(before + 1);
+            self.settle(id);
+        }
+    }
+
+    fn published_to_all_but(&mut self, chunk: &[Recorded], refused: Vec<(WatcherId, Addressed)>) {
         for recorded in chunk {
             assert_eq!(recorded.revision, self.published + 1, "a published revision follows the one before");
             self.published = recorded.revision;
-            if planted::is(Bug::EventDropped) && recorded.revision % 100 == 0 {
-                continue;
-            }
-            for cell in recorded.cells.iter() {
-                self.synced.matching(&cell.event, |class| {
-                    let (_, batch) = matched.entry(class.id).or_insert_with(|| (&class.watchers, Batch::default()));
-                    batch.push(recorded.revision, cell);
-                });
-            }
         }
-        let mut refused = Vec::new();
-        for (watchers, batch) in matched.into_values() {
-            let batch = Arc::new(batch);
-            for id in watchers {
-                let watcher = self.watchers.get_mut(id).expect("an indexed watcher exists");
-                if let Err(output) = watcher.deliver(&batch, through) {
-                    refused.push((*id, output));
-                }
-            }
-        }
+        let through = self.published;
         for (id, output) in refused {
             let watcher = self.watchers.get_mut(&id).expect("an indexed watcher exists");
             self.synced.remove(&watcher.spec.range, watcher.spec.filters, id);
@@ -391,6 +398,26 @@ impl Groups {
         }
         self.watchers.remove(&id);
     }
+}
+
+/// Hands each batch to those of its watchers that are still synced. Returns what their streams have refused.
+fn deliver(
+    watchers: &mut HashMap<WatcherId, Watcher>,
+    matched: Matched<'_>,
+    chunk: &[Recorded],
+) -> Vec<(WatcherId, Addressed)> {
+    let (through, mut refused) = (chunk.last().map_or(0, |last| last.revision), Vec::new());
+    for (ids, batch) in matched.into_values() {
+        let batch = Arc::new(batch);
+        for id in ids {
+            if let Some(watcher) = watchers.get_mut(id).filter(|watcher| matches!(watcher.place, Place::Synced))
+                && let Err(output) = watcher.deliver(&batch, through)
+            {
+                refused.push((*id, output));
+            }
+        }
+    }
+    refused
 }
 
 #[cfg(test)]

@@ -16,10 +16,11 @@ use rand::rngs::StdRng;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::batch::Recorded;
+use super::batch::{INLINE_EVENTS_MAX, Recorded};
 use super::config::{Config, PROGRESS_INTERVAL_MIN};
 use super::event::RevisionEvents;
 use super::group::Groups;
+use super::index::Index;
 use super::pipe::pipe;
 use super::source::{Source, SourceError};
 use super::stats::Stats;
@@ -55,13 +56,25 @@ impl Hub {
     /// Where a revision is left out or repeated: somebody would miss it.
     pub fn publish(&self, revisions: Vec<RevisionEvents>) {
         let recorded: Vec<Recorded> = revisions.into_iter().map(Recorded::from).collect();
-        let mut groups = self.groups();
         let mut rest = &recorded[..];
         while !rest.is_empty() {
             let (chunk, later) = rest.split_at(chunk_len(rest, self.shared.config.batch_bytes_max));
-            groups.publish(chunk);
+            if chunk.iter().map(|recorded| recorded.cells.len()).sum::<usize>() > INLINE_EVENTS_MAX {
+                self.publish_large(chunk, || {});
+            } else {
+                self.groups().publish(chunk);
+            }
             rest = later;
         }
+    }
+
+    /// Matches without the lock, for which the runtime's threads would wait. `meanwhile` lets a test change the watchers.
+    pub(super) fn publish_large(&self, chunk: &[Recorded], meanwhile: impl FnOnce()) {
+        let (audience, mut index) = (self.groups().audience(), Index::default());
+        audience.iter().for_each(|(id, spec)| index.insert(&spec.range, spec.filters, *id));
+        let matched = index.batches(chunk);
+        meanwhile();
+        self.with_groups(|groups| groups.publish_matched(chunk, &audience, matched));
     }
 
     /// The engine now holds everything up to `revision`, from a snapshot: every watcher catches up from its own next one.

@@ -484,3 +484,34 @@ fn a_revision_left_out_ends_the_process() {
     source.put("k", "v");
     hub.publish(vec![source.put("k", "v")]);
 }
+
+#[tokio::test]
+async fn watchers_that_come_and_go_while_a_large_revision_is_matched_get_it_once() {
+    let source = Arc::new(Fake::default());
+    let hub = new_hub(&source, Config { handover_revisions_max: 0, ..Config::default() });
+    let service = fairlead_task::spawn({
+        let hub = hub.clone();
+        async move { hub.run(CancellationToken::new()).await }
+    });
+    let [mut stays, mut goes, mut from_it, mut from_now] = [(); 4].map(|()| hub.open());
+    for stream in [&mut stays, &mut goes] {
+        stream.create(0, spec(everything())).unwrap();
+    }
+    hub.publish_large(&[source.put("k", "large").into()], || {
+        drop(goes);
+        from_it.create(0, Spec { start_revision: 2, ..spec(everything()) }).unwrap();
+        from_now.create(0, spec(everything())).unwrap();
+    });
+    hub.groups().check();
+    hub.publish(vec![source.put("k", "next")]);
+    for (mut stream, expected) in [(stays, vec![2, 3]), (from_it, vec![2, 3]), (from_now, vec![3])] {
+        let mut got = Vec::new();
+        while got.last() != Some(&3) {
+            let Output::Events(delivery) = stream.next().await else { panic!("only events come") };
+            let events = delivery.events(hub.source()).await.unwrap().into_iter();
+            got.extend(events.map(|event| mvccpb::Event::decode(event.0).unwrap().kv.unwrap().mod_revision));
+        }
+        assert_eq!(got, expected);
+    }
+    service.abort();
+}

@@ -3,14 +3,18 @@
 //! Watchers of the same range and filters are one [`Class`]: they are matched once and get one shared batch.
 //! Pure.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 
-use super::batch::WatcherId;
+use super::batch::{Batch, Recorded, WatcherId};
 use super::event::Event;
 use super::interval::IntervalTree;
 use super::range::{Filters, KeyRange};
+use crate::planted::{self, Bug};
+
+/// The watchers and the batch of each class, by its id.
+pub(super) type Matched<'a> = BTreeMap<u64, (&'a BTreeSet<WatcherId>, Batch)>;
 
 /// Synced watchers with the same range and filters.
 #[derive(Debug)]
@@ -86,6 +90,23 @@ impl Index {
             visit_range(classes);
         }
         self.ranges.stab(&event.key, &mut visit_range);
+    }
+
+    /// The batch of each class that wants something of `chunk`.
+    pub(super) fn batches(&self, chunk: &[Recorded]) -> Matched<'_> {
+        let mut matched = Matched::new();
+        for recorded in chunk {
+            if planted::is(Bug::EventDropped) && recorded.revision % 100 == 0 {
+                continue;
+            }
+            for cell in recorded.cells.iter() {
+                self.matching(&cell.event, |class| {
+                    let (_, batch) = matched.entry(class.id).or_insert_with(|| (&class.watchers, Batch::default()));
+                    batch.push(recorded.revision, cell);
+                });
+            }
+        }
+        matched
     }
 
     /// Every watcher.

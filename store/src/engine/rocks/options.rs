@@ -56,7 +56,7 @@ pub(super) fn database_options(config: &Config) -> Options {
     options
 }
 
-pub(super) fn family_options(family: Family, cache: &Cache, config: &Config) -> Options {
+pub(super) fn block_options(family: Family, cache: &Cache) -> BlockBasedOptions {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
     blocks.set_block_size(if matches!(family, Family::History | Family::Base) {
@@ -77,11 +77,15 @@ pub(super) fn family_options(family: Family, cache: &Cache, config: &Config) -> 
     blocks.set_pin_top_level_index_and_filter(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     blocks.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
+    blocks
+}
+
+pub(super) fn family_options(family: Family, cache: &Cache, config: &Config) -> Options {
     // The crate has no setters for these.
     let delay = if SHORT_LIVED.contains(&family) { 0 } else { BOTTOMMOST_REWRITE_DELAY_SECONDS };
     let text = format!("bottommost_file_compaction_delay={delay};uncache_aggressiveness={UNCACHE_AGGRESSIVENESS}");
     let mut options = Options::default().get_options_from_string(text).expect("RocksDB knows these options");
-    options.set_block_based_table_factory(&blocks);
+    options.set_block_based_table_factory(&block_options(family, cache));
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_level_compaction_dynamic_level_bytes(true);
     options.set_write_buffer_size(if BULKY.contains(&family) {

@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rocksdb::{Cache, ColumnFamilyDescriptor, DB, WriteOptions, properties};
+use rocksdb::statistics::Ticker;
+use rocksdb::{BlockBasedTablePinningTier, Cache, ColumnFamilyDescriptor, DB, WriteOptions, properties};
 
-use super::options::bulk_options;
+use super::options::{block_options, bulk_options};
 use super::{Config, Folder, RocksEngine, database_options, error, family_options};
 use crate::engine::holds::Holds;
 use crate::engine::{Error, Family};
@@ -58,6 +59,32 @@ impl RocksEngine {
             self.verify_family(family)?;
         }
         Ok(())
+    }
+
+    /// Verifies the Bloom filters of the database in `directory`.
+    ///
+    /// No scan reads them, and a get ignores a damaged one. RocksDB reads all of them at opening if it is to keep them in memory,
+    /// and counts the checksums that fail.
+    pub(crate) fn verify_filters(directory: &Path) -> Result<(), Error> {
+        let (config, cache) = (Config::default(), Cache::new_lru_cache(0));
+        let mut options = database_options(&config);
+        options.set_max_file_opening_threads(1);
+        options.enable_statistics();
+        let families = Family::ALL.map(|family| {
+            let (mut options, mut blocks) = (family_options(family, &cache, &config), block_options(family, &cache));
+            // History has no filters, and the largest index.
+            if family != Family::History {
+                blocks.set_partition_pinning_tier(BlockBasedTablePinningTier::All);
+            }
+            options.set_block_based_table_factory(&blocks);
+            ColumnFamilyDescriptor::new(family.name(), options)
+        });
+        DB::open_cf_descriptors_read_only(&options, directory, families, false)
+            .map_err(|e| error("verification", e))?;
+        match options.get_ticker_count(Ticker::BlockChecksumMismatchCount) {
+            0 => Ok(()),
+            _ => Err(Error::Io { operation: "verification", reason: "a table's filter is damaged".to_owned() }),
+        }
     }
 
     /// Verifies the data blocks that a scan of all rows might not read, because a range deletion covers them.

@@ -12,6 +12,8 @@ use tonic::{Code, Status};
 
 use super::client::Greeted;
 use super::snapshot::SNAPSHOT_CHUNKS_MAX;
+use crate::engine::Engine;
+use crate::mvcc;
 use crate::raft::base::types::Vote;
 use crate::raft::base::wire;
 use crate::raft::storage::files::Checkpoint;
@@ -33,6 +35,7 @@ pub(super) async fn send(
     let (requests, outgoing) = mpsc::channel(SNAPSHOT_CHUNKS_MAX);
     let ((tell_count, count), (tell_held, held)) = (oneshot::channel(), oneshot::channel());
     let offer = FileOffer { vote: wire::encode_vote(vote), applied_min, files: Vec::new() };
+    let engine = state.engine();
     // The thread owns the checkpoint, and removes it however this future ends.
     let reader = fairlead_task::spawn_blocking(move || read(&state, offer, &requests, tell_count, held));
     let installed = match count.await {
@@ -51,6 +54,10 @@ pub(super) async fn send(
         Code::Unimplemented => return Ok(None),
         Code::DataLoss => status.message().to_owned(),
         Code::ResourceExhausted => {
+            if fairlead_task::spawn_blocking(move || are_rows_smaller(&*engine)).await.unwrap_or(false) {
+                tracing::info!(target: "raft", peer, "the peer has no room for the files, which hold mostly deleted data; sending rows");
+                return Ok(None);
+            }
             tokio::time::sleep(NO_SPACE_PAUSE).await;
             return Err(status.message().to_owned());
         }
@@ -62,6 +69,11 @@ pub(super) async fn send(
     };
     tracing::warn!(target: "raft", peer, reason, "cannot send the snapshot as files; sending its rows");
     Ok(None)
+}
+
+/// Rows need room for two copies, and small values are stored twice. Files are larger still while a long read keeps compacted ones.
+fn are_rows_smaller(engine: &dyn Engine) -> bool {
+    mvcc::bytes_in_use(engine).is_ok_and(|in_use| in_use.saturating_mul(4) < engine.disk_bytes())
 }
 
 async fn exchange(

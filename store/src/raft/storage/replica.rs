@@ -1,10 +1,14 @@
 //! This member's copy of the log and the state, as the other parts use it.
 
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::watch;
+use tokio::time::error::Elapsed;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::answers::Answers;
@@ -14,10 +18,14 @@ use super::state_machine::StateMachine;
 use super::voting::Voting;
 use crate::apply::Tables;
 use crate::metrics::Metrics;
+use crate::mvcc::Mvcc;
 use crate::raft::base::consensus::Unserved;
 use crate::raft::base::timing::Timing;
 use crate::raft::base::types::{StoredMembership, TypeConfig};
 use crate::raft::base::wire;
+
+/// How long apply may take for each key of a deleted range or a revoked lease: about ten times what a slow core needs.
+const TIME_PER_DELETE: Duration = Duration::from_micros(50);
 
 /// openraft, and what it has stored and applied.
 pub(crate) struct Replica {
@@ -29,6 +37,7 @@ pub(crate) struct Replica {
     pub(crate) answers: Arc<Answers>,
     pub(crate) archiving: Archiving,
     pub(crate) tables: Tables,
+    pub(crate) mvcc: Mvcc,
     pub(crate) applied: watch::Receiver<u64>,
     pub(crate) timing: Timing,
     pub(crate) metrics: Metrics,
@@ -51,6 +60,29 @@ impl Replica {
         match applied.wait_for(|applied| *applied >= next).await {
             Ok(_) => Ok(()),
             Err(_) => Err(Unserved::Stopped),
+        }
+    }
+
+    pub(crate) fn is_committed(&self, index: u64) -> bool {
+        self.observed.position().committed.is_some_and(|id| id.index() >= index)
+    }
+
+    /// The time that apply gets for the large delete that it is working on, or zero. Every member has that work, so it is no
+    /// reason to hand over, and no reason to fail a request.
+    pub(crate) fn time_for_deletes(&self) -> Duration {
+        let time = TIME_PER_DELETE * u32::try_from(self.mvcc.bulk_deletes()).unwrap_or(u32::MAX);
+        if time >= self.timing.heartbeat && self.is_committed(self.applied()) { time } else { Duration::ZERO }
+    }
+
+    /// Waits for `work` for as long as a request may take. A large delete that is still being applied then adds its time.
+    pub(crate) async fn within_budget<F: Future>(&self, mut work: Pin<&mut F>) -> Result<F::Output, Elapsed> {
+        let elapsed = match timeout(self.timing.budget, work.as_mut()).await {
+            Ok(done) => return Ok(done),
+            Err(elapsed) => elapsed,
+        };
+        match self.time_for_deletes() {
+            Duration::ZERO => Err(elapsed),
+            further => timeout(further, work).await,
         }
     }
 

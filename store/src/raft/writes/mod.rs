@@ -66,7 +66,7 @@ impl Writes {
         let led = self.leadership.live_leader().is_some();
         let pending = Pending::new(&self.replica.metrics.server);
         let answer = self.queue.push(&command, trace)?;
-        match tokio::time::timeout(self.replica.timing.budget, answer).await {
+        match self.replica.within_budget(std::pin::pin!(answer)).await {
             Ok(Ok(answer)) => {
                 pending.answered();
                 answer

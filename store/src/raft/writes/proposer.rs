@@ -205,8 +205,7 @@ async fn propose(writes: &Writes, place: Place<'_>, mut pack: Pack) {
     }
     let entry = (pack.entry.freeze(), is_tracked);
     let applied = writes.replica.answers.expect(batch, pack.waiters, pack.progress);
-    let deadline = Instant::now() + writes.replica.timing.budget;
-    match tokio::time::timeout_at(deadline, place.submit(writes, entry, applied)).await {
+    match writes.replica.within_budget(std::pin::pin!(place.submit(writes, entry, applied))).await {
         Ok(Submitted::Resolved | Submitted::Unknown) => {}
         Ok(Submitted::Dead) => writes.replica.answers.refuse(batch, &Unserved::Stopped),
         // It has happened, and what it would have answered is not known here.

@@ -157,7 +157,7 @@ fn create(part: &Path) -> Result<File> {
 }
 
 async fn fetch(connection: Connection, url: &str, file: &mut File) -> Result<()> {
-    // A member responds only after it has written the whole snapshot.
+    // A member responds only after it has read all its keys and history.
     let client = Connection { request_timeout: TRANSFER_MAX, ..connection }.client(&[url.to_owned()])?;
     let mut parts = client.snapshot().await?;
     while let Some(part) = parts.next().await? {

@@ -7,7 +7,6 @@ use tokio::time::{Instant, timeout};
 
 use crate::disk::Reserve;
 use crate::log::Log;
-use crate::mvcc::Mvcc;
 use crate::raft::leadership::Leadership;
 use crate::raft::peers::vitals::{Problem, Progress, Vitals};
 use crate::raft::storage::state_dir::StateDir;
@@ -19,16 +18,12 @@ const LATE_INTERVALS: u32 = 3;
 const RECENT_ELECTIONS: u32 = 5;
 /// After a stall of this many election timeouts, a follower sends its clients away until it has caught up.
 const LEFT_BEHIND_ELECTIONS: u32 = 2;
-/// How long apply may take for each key of a deleted range or a revoked lease before it counts as stalled. Every member has
-/// that work, so it is no reason to hand over. It is about ten times what a slow core needs.
-const TIME_PER_DELETE: Duration = Duration::from_micros(50);
 
 /// What is sampled.
 pub(crate) struct Sources {
     pub(crate) log: Log,
     pub(crate) state: Arc<StateDir>,
     pub(crate) reserve: Reserve,
-    pub(crate) mvcc: Mvcc,
 }
 
 /// The result of one sample.
@@ -82,13 +77,12 @@ impl ApplyTracker {
         &mut self,
         applied: u64,
         has_work: bool,
-        deletes: usize,
+        allowed: Duration,
         passed: Duration,
         election: Duration,
     ) -> (Progress, Duration) {
         let waited = self.waits.sample(applied, has_work.then_some(applied), passed, election).stalled;
-        let allowed = TIME_PER_DELETE * u32::try_from(deletes).unwrap_or(u32::MAX);
-        let is_excused = allowed >= election / SAMPLES_PER_ELECTION && waited < allowed;
+        let is_excused = waited < allowed;
         (self.stalls.sample(applied, (has_work && !is_excused).then_some(applied), passed, election), waited)
     }
 }
@@ -111,9 +105,10 @@ async fn keep_sampling(leadership: &Leadership, sources: &Sources, report: &mut 
         let applied = leadership.replica.applied();
         let trails = leadership.live_leader().is_some() && leadership.fitness.state().leader_applied > applied;
         // A member whose log takes no more entries does not learn that they are committed.
-        let has_work = leadership.replica.observed.position().committed.is_some_and(|id| id.index() >= applied)
+        let has_work = leadership.replica.is_committed(applied)
             || (trails && (leadership.is_left_behind() || lacks_space || sync.stalled > election));
-        let (apply, waited) = applies.sample(applied, has_work, sources.mvcc.bulk_deletes(), passed, election);
+        let (apply, waited) =
+            applies.sample(applied, has_work, leadership.replica.time_for_deletes(), passed, election);
         let vitals = Vitals { sync, apply, lacks_space, is_unreadable: sources.state.engine().is_unreadable() };
         let is_left_behind = is_left_behind(leadership.is_left_behind(), trails, apply, election);
         let problem = publish(leadership, vitals, is_left_behind);
@@ -162,10 +157,10 @@ mod tests {
     #[test]
     fn a_large_delete_is_a_stall_only_once_its_time_is_up() {
         let second = Duration::from_secs(1);
-        for (deletes, seconds) in [(0, 2), (100, 2), (1_000_000, 52)] {
+        for (allowed, seconds) in [(0, 2), (50, 52)] {
             let mut applies = ApplyTracker::default();
-            let first = (0..100).find(|_| applies.sample(7, true, deletes, second, second).0.stalled > second);
-            assert_eq!(first, Some(seconds), "{deletes} deletes");
+            let first = (0..100).find(|_| applies.sample(7, true, allowed * second, second, second).0.stalled > second);
+            assert_eq!(first, Some(seconds), "{allowed} s allowed");
         }
     }
 

@@ -19,7 +19,7 @@ use crate::raft::storage::state_machine::read_state;
 
 /// A file is synced after this many bytes, so that the log's syncs never wait for many more.
 const SYNC_BYTES: u64 = 8 << 20;
-/// What must stay free beside the files, as a part of their size: the member goes on writing its log.
+/// What must stay free beside the files, as a part of what is still to come: the member goes on writing its log.
 const SPARE_DIVISOR: u64 = 20;
 
 /// Why a transfer has not led to a generation.
@@ -165,7 +165,7 @@ fn held(directory: &Path, files: &[OfferedFile]) -> Result<Vec<HeldFile>, Reject
         }
     }
     let bytes = files.iter().fold(0_u64, |sum, file| sum.saturating_add(file.bytes));
-    let needed = bytes.saturating_add(bytes / SPARE_DIVISOR);
+    let needed = bytes.saturating_add(bytes.saturating_sub(present) / SPARE_DIVISOR);
     let device = rustix::fs::statvfs(directory).map_err(io::Error::from)?;
     let free = device.f_bavail * device.f_frsize + present;
     if free < needed {
@@ -183,6 +183,7 @@ fn held(directory: &Path, files: &[OfferedFile]) -> Result<Vec<HeldFile>, Reject
 
 /// Reads every block, which checks RocksDB's checksums from when the sender wrote it, and checks that the rows agree.
 fn verify(directory: &Path, applied_min: u64) -> Result<SnapshotMeta, Rejection> {
+    RocksEngine::verify_filters(directory).map_err(damaged)?;
     let engine = RocksEngine::open_read_only(directory).map_err(damaged)?;
     if !engine.get(Family::Meta, schema::META_FORMAT).map_err(damaged)?.is_some_and(|it| schema::is_known_format(&it)) {
         return Err(damaged("they have no format that this binary supports"));
