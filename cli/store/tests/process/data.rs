@@ -176,3 +176,12 @@ async fn garbage_on_both_ports_disturbs_nobody() {
     assert_eq!(client.range(etcd::kv::key("k")).await.unwrap().count, 1);
     assert!(member.process.try_wait().unwrap().is_none(), "it has ended");
 }
+
+#[tokio::test]
+async fn only_a_quota_above_the_tested_size_gets_a_warning() {
+    for (quota, is_warned_of) in [("9000000000", false), ("9000000001", true)] {
+        let mut node = crate::node::Node::new("http", &format!("--quota-backend-bytes={quota}"));
+        node.start().await;
+        assert_eq!(node.log().contains("the quota is above the largest tested size"), is_warned_of);
+    }
+}

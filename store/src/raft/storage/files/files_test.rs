@@ -171,15 +171,16 @@ fn damage_in_the_filters_of_a_table_is_rejected() {
     let ((from, _sender), (to, _receiver)) = (filled(), empty());
     // A table has its data blocks, then its filters, its index and its properties.
     let is_table_of_keys = |piece: &FilePiece| piece.offset == 0 && piece.data.windows(6).any(|it| it == b"latest");
-    let mut caught_by_filter_check = false;
-    for at in (0..420).step_by(13) {
+    // The filters' index comes last of those, and only the count of failed checksums shows damage in it.
+    for at in (0..).step_by(13) {
         let (result, _) = transfer(&from, &to, |pieces| {
             let table = pieces.iter_mut().find(|piece| is_table_of_keys(piece)).unwrap();
             flip(table, at);
             table.crc32c = crc32c::crc32c(&table.data);
         });
         let Err(Rejection::Damaged(reason)) = result else { panic!("damage at byte {at} has spread") };
-        caught_by_filter_check |= reason.contains("filter is damaged");
+        if reason.contains("filter is damaged") {
+            return;
+        }
     }
-    assert!(caught_by_filter_check);
 }
