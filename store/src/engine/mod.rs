@@ -180,6 +180,14 @@ pub trait Snapshot {
         self.scan(family, from, to, Direction::Ascending, visit)
     }
 
+    /// Like [`Snapshot::scan_bulk`], for a caller that stops after about a megabyte and begins again.
+    ///
+    /// # Errors
+    /// [`Error::Io`] where the engine cannot read.
+    fn scan_step(&self, family: Family, from: &[u8], to: Option<&[u8]>, visit: &mut Visit<'_>) -> Result<(), Error> {
+        self.scan(family, from, to, Direction::Ascending, visit)
+    }
+
     /// The values at `keys`, in their order, which is cheaper than a get for each.
     ///
     /// # Errors

@@ -374,7 +374,7 @@ impl Sorted {
         let from = schema::revision(progress.next.main, progress.next.sub);
         let to = schema::revision(running.ceiling + 1, 0);
         let mut result = Ok(());
-        view.snapshot().scan_bulk(Family::History, &from, Some(&to), &mut |row, value| {
+        view.snapshot().scan_step(Family::History, &from, Some(&to), &mut |row, value| {
             let step = schema::read_revision(row).ok_or_else(|| Error::undecodable(Family::History, row));
             let step = step.and_then(|at| {
                 if sorted.rows >= rows_max || sorted.bytes >= STEP_BYTES_MAX {

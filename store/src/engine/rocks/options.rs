@@ -33,13 +33,21 @@ const SHORT_LIVED: [Family; 3] = [Family::Graves, Family::Leases, Family::LeaseK
 /// default, every file of `history` was written a second time, for nothing: rows there go by whole files or by ranges.
 const BOTTOMMOST_REWRITE_DELAY_SECONDS: u32 = 3_600;
 
-/// What a bulk scan reads at once. It reads that much in each file of level 0, also if it ends before the file begins.
-const READ_AHEAD_BYTES: usize = 64 << 10;
+/// What a bulk scan reads at once. Without the page cache it waits for each read, so small ones get a fraction of a disk's speed.
+const BULK_READ_BYTES: usize = 1 << 20;
+/// The same for a short scan. It reads that much in each file of level 0, also if it ends before the file begins.
+const STEP_READ_BYTES: usize = 64 << 10;
 
 pub(super) fn bulk_options() -> ReadOptions {
+    let mut options = step_options();
+    options.set_readahead_size(BULK_READ_BYTES);
+    options
+}
+
+pub(super) fn step_options() -> ReadOptions {
     let mut options = ReadOptions::default();
     options.fill_cache(false);
-    options.set_readahead_size(READ_AHEAD_BYTES);
+    options.set_readahead_size(STEP_READ_BYTES);
     options
 }
 

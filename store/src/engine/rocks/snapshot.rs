@@ -8,7 +8,7 @@ use rocksdb::{DB, ReadOptions, SnapshotWithThreadMode};
 
 use super::background::{Wish, Work};
 use super::garbage::{Skipped, WASTE_MAX, waste_of_seek};
-use super::options::bulk_options;
+use super::options::{bulk_options, step_options};
 use super::{Folder, RocksEngine, handle};
 use crate::engine::holds::Hold;
 use crate::engine::{Direction, Error, Family, Seek, Snapshot, Visit};
@@ -51,6 +51,10 @@ impl Snapshot for OwnedSnapshot {
 
     fn scan_bulk(&self, family: Family, from: &[u8], to: Option<&[u8]>, visit: &mut Visit<'_>) -> Result<(), Error> {
         self.borrow_dependent().scan_bulk(family, from, to, visit)
+    }
+
+    fn scan_step(&self, family: Family, from: &[u8], to: Option<&[u8]>, visit: &mut Visit<'_>) -> Result<(), Error> {
+        self.borrow_dependent().scan_step(family, from, to, visit)
     }
 
     fn get_many(&self, family: Family, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>, Error> {
@@ -135,6 +139,10 @@ impl Snapshot for RocksSnapshot<'_> {
 
     fn scan_bulk(&self, family: Family, from: &[u8], to: Option<&[u8]>, visit: &mut Visit<'_>) -> Result<(), Error> {
         self.scan_with(bulk_options(), family, (from, to), Direction::Ascending, visit)
+    }
+
+    fn scan_step(&self, family: Family, from: &[u8], to: Option<&[u8]>, visit: &mut Visit<'_>) -> Result<(), Error> {
+        self.scan_with(step_options(), family, (from, to), Direction::Ascending, visit)
     }
 
     fn get_many(&self, family: Family, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>, Error> {
