@@ -17,7 +17,7 @@ pub(crate) fn warn_if_untested(bytes: i64) {
     if bytes > SUGGESTED_BYTES_MAX {
         tracing::warn!(
             "quota-size-bytes" = bytes,
-            "the quota is above the largest tested size: 9 GB with three members, and 24 GB with one; see docs/store/sizing.md"
+            "the quota is above the largest tested size, which is 9 GB with three members; see docs/store/sizing.md"
         );
     }
 }
