@@ -190,6 +190,10 @@ impl Leases {
     async fn barrier_for(&self, id: i64) -> bool {
         let Some((end, term)) = self.reads.prove_lead().await else { return false };
         let applied_within = async |time| matches!(timeout(time, self.replica.wait_applied(end)).await, Ok(Ok(())));
+        // A leader whose apply stalls for another reason has to hand over, and must not look as if it served.
+        if self.replica.time_for_deletes().is_zero() {
+            return applied_within(self.replica.timing.election).await && self.reads.still_leads(term);
+        }
         let was_stalled = self.stalled_at.load(Ordering::Relaxed) == self.replica.applied();
         let is_current = (!was_stalled && applied_within(self.replica.timing.heartbeat).await)
             || self.may_overtake_apply(id, end, term).await

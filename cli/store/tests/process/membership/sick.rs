@@ -111,7 +111,7 @@ async fn a_member_that_was_restored_without_the_others_bump_exits() {
 }
 
 #[tokio::test]
-async fn a_renewal_waits_only_for_the_entries_that_concern_its_lease() {
+async fn a_large_revoke_holds_up_only_the_renewals_of_its_own_lease() {
     let (mut server, [failpoints]) = (named("http", "m0", "--heartbeat-interval=20 --election-timeout=200"), ports());
     server.environment.push(("GOFAIL_HTTP".to_owned(), format!("127.0.0.1:{failpoints}")));
     server.start().await;
@@ -120,7 +120,14 @@ async fn a_renewal_waits_only_for_the_entries_that_concern_its_lease() {
         http(server.client_port, &format!("POST /v3/lease/{path}"), &body)
     };
     assert!([1, 2].iter().all(|id| call("grant", *id).contains(r#""TTL":"600""#)));
-    http(failpoints, "PUT /beforeApplyGroup", "sleep(600000)");
+    for first in (0..1000).step_by(100) {
+        // Four letters or digits are valid base64.
+        let put = |number| format!(r#"{{"request_put":{{"key":"k{number:03}","lease":2}}}}"#);
+        let puts = (first..first + 100).map(put).collect::<Vec<_>>().join(",");
+        let response = http(server.client_port, "POST /v3/kv/txn", &format!(r#"{{"success":[{puts}]}}"#));
+        assert!(response.contains(r#""succeeded":true"#), "{response}");
+    }
+    http(failpoints, "PUT /beforeCommit", "sleep(600000)");
     // It is committed, and times out because it is not applied.
     assert!(call("revoke", 2).contains("request timed out"));
     let [spared, revoked] = [1, 2].map(|id| call("keepalive", id));
