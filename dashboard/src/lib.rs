@@ -1,4 +1,4 @@
-//! A live web view of a cluster and its store, on loopback, with the user's own credentials. See `docs/dashboard.md`.
+//! A live web view of a cluster and its store, on loopback, with the user's own credentials. See `docs/cluster/dashboard.md`.
 //!
 //! Every URL returns the same frame, which holds no data. Its script requests that URL again with the token, and receives one
 //! stream of server-sent events: HTML for the regions of the page. An action is a POST that responds with such a stream.

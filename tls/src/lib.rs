@@ -6,7 +6,7 @@
 //! ```
 //! Accepts and rejects what Go's `crypto/x509` and `crypto/tls` do, so that the files of an existing cluster work. rustls' own verifier
 //! cannot serve: it rejects X.509 version 1, CA certificates as leaves and P-521, and does not check the root's validity. The few
-//! differences from Go are listed in `docs/certificates.md`.
+//! differences from Go are listed in `docs/store/certificates.md`.
 //! x509-parser parses; ring signs and verifies, with RustCrypto's curves for what ring lacks. Does no I/O and checks no revocation.
 
 mod certificate;

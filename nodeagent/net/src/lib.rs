@@ -1,5 +1,5 @@
 //! A node's built-in network: it assembles the pod network, the routes between nodes, the Service proxy, NetworkPolicy, DNS and
-//! ingress. `docs/networking.md` describes them.
+//! ingress. `docs/cluster/networking.md` describes them.
 //!
 //! The parts that carry traffic in user space run in the [`data_plane`] process; the others run in the agent and share one set of
 //! informers. All use the node's own credentials, whose rights [`prepare_cluster`] grants. A part that fails is reported in an

@@ -1,8 +1,6 @@
 //! The manual's rules: every page is in an index, and the paths that programs, alerts and packages name lead somewhere.
 
-use std::collections::BTreeSet;
-
-use super::{assert_none, has_anchor, is_test, rust, texts, top};
+use super::{assert_none, has_anchor, rust, texts, top};
 
 /// What released binaries name in their messages. These stay, even when no message names them any more.
 const RELEASED: [&str; 11] = [
@@ -22,21 +20,6 @@ const RELEASED: [&str; 11] = [
 /// Pages that only lead from a path in a message to the text, and so are in no index.
 const SIGNPOSTS: [&str; 6] =
     ["cluster-archive.md", "cluster.md", "components.md", "external-store.md", "production.md", "recovery.md"];
-
-/// Pages that a crate's head still names by their former path, with their present one.
-const MOVED: [(&str, &str); 11] = [
-    ("certificates.md", "store/certificates.md"),
-    ("chaos-guarantees.md", "chaos/control-plane-guarantees.md"),
-    ("dashboard.md", "cluster/dashboard.md"),
-    ("dns.md", "cluster/dns.md"),
-    ("federation.md", "cluster/federation.md"),
-    ("ingress-nginx.md", "cluster/ingress-nginx.md"),
-    ("ingress.md", "cluster/ingress.md"),
-    ("network-policy.md", "cluster/network-policy.md"),
-    ("networking.md", "cluster/networking.md"),
-    ("services.md", "cluster/services.md"),
-    ("testing-an-operator.md", "chaos/testing-an-operator.md"),
-];
 
 fn read(path: &str) -> String {
     std::fs::read_to_string(top().join(path)).expect("readable")
@@ -79,22 +62,12 @@ fn pages_that_releases_name_stay() {
 
 #[test]
 fn pages_that_the_source_names_exist() {
-    let (mut offenders, mut still_named) = (Vec::new(), BTreeSet::new());
+    let mut offenders = Vec::new();
     let packaging = texts().into_iter().filter(|(path, _)| path.starts_with("packaging/"));
     for (path, text) in rust().chain(packaging).filter(|(path, _)| !path.starts_with("tidy/")) {
-        for line in text.lines() {
-            for named in named_pages(line) {
-                let is_head = line.starts_with("//!") && !is_test(&path);
-                let moved = MOVED.iter().find(|(former, _)| is_head && *former == named);
-                still_named.extend(moved.map(|(former, _)| *former));
-                if !is_there(moved.map_or(named, |(_, present)| present)) {
-                    offenders.push(format!("{path}: docs/{named} is not there"));
-                }
-            }
-        }
+        let missing = named_pages(&text).filter(|named| !is_there(named));
+        offenders.extend(missing.map(|named| format!("{path}: docs/{named} is not there")));
     }
-    let unused = MOVED.iter().filter(|(former, _)| !still_named.contains(former));
-    offenders.extend(unused.map(|(former, _)| format!("{former}: its row in MOVED is no longer needed")));
     assert_none(&offenders, "messages, comments and embedded files name only pages and headings that exist:");
 }
 

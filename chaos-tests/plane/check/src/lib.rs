@@ -2,7 +2,7 @@
 //!
 //! The store's revisions are the ground truth. A checker reports only what the history proves: unknown outcomes,
 //! injected responses and stale caches are given the benefit of the doubt, and time bounds come from the header and
-//! run only while no fault is active. `docs/chaos-guarantees.md` lists the guarantees.
+//! run only while no fault is active. `docs/chaos/control-plane-guarantees.md` lists the guarantees.
 
 mod cause;
 mod describe;

@@ -4,7 +4,7 @@
 //! subject does and which parts of the result vary. Each [`Perturbation`] then gets a new cluster, and after every step the
 //! objects, and the numbers of creations and deletions, must equal those of the fault-free runs.
 //!
-//! The method is that of Sieve (Sun et al., OSDI 2022). The manual is `docs/testing-an-operator.md`.
+//! The method is that of Sieve (Sun et al., OSDI 2022). The manual is `docs/chaos/testing-an-operator.md`.
 
 mod builtin;
 mod compare;

@@ -1,4 +1,4 @@
-//! What a federation's hub reports: its members, and where each object runs and why. See `docs/federation.md`.
+//! What a federation's hub reports: its members, and where each object runs and why. See `docs/cluster/federation.md`.
 
 mod id;
 mod read;

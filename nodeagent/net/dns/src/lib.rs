@@ -1,4 +1,4 @@
-//! Cluster DNS, to version 1.1.0 of the Kubernetes DNS specification. The manual is `docs/dns.md`.
+//! Cluster DNS, to version 1.1.0 of the Kubernetes DNS specification. The manual is `docs/cluster/dns.md`.
 //!
 //! [`Server`] answers names in the cluster domain from informers, and forwards all others. It keeps serving its last state
 //! while the apiservers are away. It does not validate DNSSEC, and does not transfer zones.

@@ -1,4 +1,4 @@
-//! An HTTP reverse proxy for Ingresses, and for the Gateway API's Gateways and routes. The manual is `docs/ingress.md`.
+//! An HTTP reverse proxy for Ingresses, and for the Gateway API's Gateways and routes. The manual is `docs/cluster/ingress.md`.
 //!
 //! `control` compiles the informers' objects into one immutable `table` per port, which `proxy` reads once per request. A
 //! change of routes, certificates or endpoints therefore closes no connection, and the last state is served while the

@@ -2,7 +2,7 @@
 //!
 //! A pod that a policy selects is never open. The [`Gate`] holds a new pod's link until its rules are in the kernel, an unknown
 //! address on a pod interface is dropped, the rules outlive the process, and the [`Enforcer`] replaces them only from complete
-//! caches. `docs/network-policy.md` describes the behaviour.
+//! caches. `docs/cluster/network-policy.md` describes the behaviour.
 
 mod compile;
 mod enforcer;

@@ -3,7 +3,7 @@
 //! ```text
 //! Service, EndpointSlices ─service─▶ frontends ─state─▶ one owner per address and port ─rules─▶ items ─▶ kernel
 //! ```
-//! [`Proxy`] runs in the node agent, and [`command`] runs it alone with kube-proxy's flags. `docs/services.md` describes the
+//! [`Proxy`] runs in the node agent, and [`command`] runs it alone with kube-proxy's flags. `docs/cluster/services.md` describes the
 //! behaviour, which follows kube-proxy's nftables mode.
 
 pub mod command;

@@ -1,4 +1,4 @@
-//! Reads the annotations of ingress-nginx that the proxy implements. The manual is `docs/ingress-nginx.md`.
+//! Reads the annotations of ingress-nginx that the proxy implements. The manual is `docs/cluster/ingress-nginx.md`.
 //!
 //! A value that cannot be used closes the Ingress, unless a default is safe in its place.
 
