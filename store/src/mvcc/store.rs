@@ -197,11 +197,6 @@ impl Mvcc {
         self.shared.bulk_deletes.load(Ordering::Relaxed)
     }
 
-    #[cfg(test)]
-    pub(crate) fn pretend_bulk_deletes(&self, keys: usize) {
-        self.shared.bulk_deletes.store(keys, Ordering::Relaxed);
-    }
-
     /// The size of the database, as etcd means it.
     #[must_use]
     pub fn sizes(&self) -> Sizes {

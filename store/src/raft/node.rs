@@ -233,6 +233,10 @@ impl Consensus for Handle {
         transfer::move_leader(&self.leadership, target).await
     }
 
+    fn is_in_large_delete(&self) -> bool {
+        !self.0.replica.time_for_deletes().is_zero()
+    }
+
     fn status(&self) -> RaftStatus {
         self.0.status()
     }

@@ -29,9 +29,8 @@ use crate::quota;
 /// Renewals of one stream in flight at once.
 const RENEWALS_AT_ONCE_MAX: usize = 128;
 
-/// A renewal is overtaken after this time, while apply deletes so many keys.
+/// A renewal is overtaken after this time, during a large delete.
 const OVERTAKE_AFTER: Duration = Duration::from_millis(200);
-const LARGE_DELETE_KEYS: usize = 4096;
 
 /// The service.
 #[derive(Clone)]
@@ -234,9 +233,7 @@ async fn renew_together(
         MaybeDone::Future(async move { renew(&ctx, request).await }.boxed())
     };
     let mut renewals: Vec<_> = batch.into_iter().map(start).collect();
-    while timeout(OVERTAKE_AFTER, join_all(&mut renewals)).await.is_err() && ctx.mvcc.bulk_deletes() < LARGE_DELETE_KEYS
-    {
-    }
+    while timeout(OVERTAKE_AFTER, join_all(&mut renewals)).await.is_err() && !ctx.consensus.is_in_large_delete() {}
     let mut renewed = Vec::with_capacity(renewals.len());
     for renewal in renewals {
         match renewal {

@@ -118,9 +118,9 @@ async fn keep_alives_that_arrive_together_are_renewed_in_bounded_batches() {
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_renewal_is_overtaken_only_during_a_large_delete() {
-    for (deletes, expected) in [(0, [1, 2]), (LARGE_DELETE_KEYS, [2, 1])] {
+    for (is_deleting, expected) in [(false, [1, 2]), (true, [2, 1])] {
         let (lease, single) = service();
-        lease.ctx.mvcc.pretend_bulk_deletes(deletes);
+        *single.is_in_large_delete.lock().unwrap() = is_deleting;
         let Keeper { requests, responses, .. } = keeper(&lease);
         let renewed = fairlead_task::spawn(responses.map_ok(|response| response.id).try_collect::<Vec<_>>());
         for (id, seconds) in [(1, 5), (2, 0)] {

@@ -50,6 +50,7 @@ pub(crate) struct Single {
     pub(crate) stalled: AtomicBool,
     /// How long a lease renewal takes.
     pub(crate) renewal_time: Mutex<std::time::Duration>,
+    pub(crate) is_in_large_delete: Mutex<bool>,
 }
 
 impl Single {
@@ -161,6 +162,10 @@ impl Consensus for Single {
         self.served()
     }
 
+    fn is_in_large_delete(&self) -> bool {
+        *lock(&self.is_in_large_delete)
+    }
+
     fn status(&self) -> RaftStatus {
         lock(&self.status).clone()
     }
@@ -249,6 +254,7 @@ pub(crate) fn context_with(change: impl FnOnce(&mut Parts)) -> (Context, Arc<Sin
         damage_snapshots: AtomicBool::new(false),
         stalled: AtomicBool::new(false),
         renewal_time: Mutex::default(),
+        is_in_large_delete: Mutex::default(),
     });
     let mut parts = Parts {
         consensus: single.clone(),

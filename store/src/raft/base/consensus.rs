@@ -139,6 +139,11 @@ pub trait Consensus: Send + Sync + 'static {
     /// `NotLeader`, `BadTransferee`, `TransferTimeout`.
     async fn move_leader(&self, target: MemberId) -> Result<(), Unserved>;
 
+    /// Whether this member is applying a delete of so many keys that requests get more time.
+    fn is_in_large_delete(&self) -> bool {
+        false
+    }
+
     /// What is known now. Cheap: atomics only.
     fn status(&self) -> RaftStatus;
 

@@ -6,6 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use fairlead_proto::etcd::etcdserverpb as pb;
+use fairlead_proto::etcd::etcdserverpb::kv_client::KvClient;
+use fairlead_proto::etcd::etcdserverpb::lease_client::LeaseClient;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -92,6 +95,49 @@ async fn apply_waits_for_disk_space_without_blocking_the_runtime() {
     };
     assert_eq!(tokio::join!(cluster.put(0, "k", "after"), free_space).0.unwrap(), before + 1);
     assert_eq!(cluster.get(0, "k").await.unwrap(), "after");
+    cluster.stop(0).await;
+}
+
+#[tokio::test]
+async fn during_a_large_revoke_only_the_renewal_of_that_lease_waits() {
+    const REVOKED: i64 = 1;
+    const OTHER: i64 = 2;
+    let disk = Arc::new(FullDisk { engine: MemEngine::new(), failures: AtomicU32::new(0) });
+    let mut cluster = Cluster::new(1);
+    cluster.members[0].engine = disk.clone();
+    cluster.start(0..1).await;
+    let leases = || LeaseClient::new(cluster.client(0));
+    let renew = async |id| {
+        let responses = leases().lease_keep_alive(futures::stream::iter([pb::LeaseKeepAliveRequest { id }])).await;
+        responses.unwrap().into_inner().message().await.unwrap().unwrap().ttl
+    };
+    for id in [REVOKED, OTHER] {
+        leases().lease_grant(pb::LeaseGrantRequest { id, ttl: 600 }).await.unwrap();
+    }
+    for batch in 0..50 {
+        let put = |key| pb::PutRequest { key: format!("{batch}/{key}").into(), lease: REVOKED, ..Default::default() };
+        let puts = (0..100).map(|key| pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put(key))) });
+        let txn = pb::TxnRequest { success: puts.collect(), ..Default::default() };
+        KvClient::new(cluster.client(0)).txn(txn).await.unwrap();
+    }
+    // A lease's first renewal may need an entry.
+    assert_eq!([renew(REVOKED).await, renew(OTHER).await], [600; 2]);
+
+    disk.failures.store(u32::MAX, Ordering::SeqCst);
+    let revoke = async { leases().lease_revoke(pb::LeaseRevokeRequest { id: REVOKED }).await };
+    let renewals = async {
+        cluster
+            .until("the revoke's write", async || (disk.failures.load(Ordering::SeqCst) < u32::MAX).then_some(()))
+            .await;
+        let others = async {
+            assert_eq!([renew(OTHER).await, renew(OTHER).await], [600; 2]);
+            disk.failures.store(0, Ordering::SeqCst);
+        };
+        tokio::join!(renew(REVOKED), others).0
+    };
+    let (revoked, ttl) = tokio::join!(revoke, renewals);
+    revoked.unwrap();
+    assert_eq!(ttl, 0, "a lease was renewed after its revoke was committed");
     cluster.stop(0).await;
 }
 

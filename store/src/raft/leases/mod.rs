@@ -2,7 +2,6 @@
 
 mod unapplied;
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -46,8 +45,6 @@ pub(crate) struct Leases {
     /// Since when this member leads without having applied an entry of its term.
     first_entry_awaited: Mutex<Option<Instant>>,
     unapplied: Unapplied,
-    /// The number of applied entries when a renewal last gave up waiting for more.
-    stalled_at: AtomicU64,
 }
 
 #[tonic::async_trait]
@@ -96,7 +93,6 @@ impl Leases {
             waiting_renewals: Arc::default(),
             first_entry_awaited: Mutex::default(),
             unapplied: Unapplied::new(log),
-            stalled_at: AtomicU64::new(0),
         }
     }
 
@@ -189,15 +185,10 @@ impl Leases {
     /// Proves that this member leads now, and has applied all that is committed and concerns the lease `id`.
     async fn barrier_for(&self, id: i64) -> bool {
         let Some((end, term)) = self.reads.prove_lead().await else { return false };
-        let applied_within = async |time| matches!(timeout(time, self.replica.wait_applied(end)).await, Ok(Ok(())));
         // A leader whose apply stalls for another reason has to hand over, and must not look as if it served.
-        if self.replica.time_for_deletes().is_zero() {
-            return applied_within(self.replica.timing.election).await && self.reads.still_leads(term);
-        }
-        let was_stalled = self.stalled_at.load(Ordering::Relaxed) == self.replica.applied();
-        let is_current = (!was_stalled && applied_within(self.replica.timing.heartbeat).await)
-            || self.may_overtake_apply(id, end, term).await
-            || applied_within(self.replica.timing.election).await;
+        let is_in_large_delete = !self.replica.time_for_deletes().is_zero();
+        let is_current = (is_in_large_delete && self.may_overtake_apply(id, end, term).await)
+            || matches!(timeout(self.replica.timing.election, self.replica.wait_applied(end)).await, Ok(Ok(())));
         is_current && self.reads.still_leads(term)
     }
 
@@ -205,7 +196,6 @@ impl Leases {
         let is_own_term =
             self.replica.raft.metrics().borrow_watched().last_applied.is_some_and(|it| term_of(&it) == term);
         let applied = self.replica.applied();
-        self.stalled_at.store(applied, Ordering::Relaxed);
         let exists = self.replica.tables.lessor.lock().expect("no holder panics").exists(id);
         is_own_term && exists && self.unapplied.spare(id, applied..end).await
     }

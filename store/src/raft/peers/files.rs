@@ -21,6 +21,10 @@ use crate::raft::storage::state_dir::StateDir;
 
 /// Each attempt costs a flush, so a peer without space is not asked again at once.
 const NO_SPACE_PAUSE: Duration = Duration::from_secs(5);
+/// How long a failed transfer waits for this side's error. The transport can keep a reader blocked that has none.
+const READER_WAIT_MAX: Duration = Duration::from_secs(1);
+/// The space that rows take at the receiver, as a multiple of their size: it needs two copies, and small values are stored twice.
+const ROW_SPACE_FACTOR: u64 = 4;
 
 /// Sends the state, which has applied at least `applied_min` entries, and returns the peer's vote once it is installed.
 ///
@@ -61,8 +65,7 @@ pub(super) async fn send(
             tokio::time::sleep(NO_SPACE_PAUSE).await;
             return Err(status.message().to_owned());
         }
-        // If this side has failed, its thread has ended the stream. Otherwise the transport may still hold that up.
-        _ => match tokio::time::timeout(Duration::from_secs(1), reader).await {
+        _ => match tokio::time::timeout(READER_WAIT_MAX, reader).await {
             Ok(Ok(Err(error))) if error.kind() != io::ErrorKind::BrokenPipe => error.to_string(),
             _ => return Err(status.message().to_owned()),
         },
@@ -71,9 +74,9 @@ pub(super) async fn send(
     Ok(None)
 }
 
-/// Rows need room for two copies, and small values are stored twice. Files are larger still while a long read keeps compacted ones.
+/// They can be, while a long read keeps the files of compacted values.
 fn are_rows_smaller(engine: &dyn Engine) -> bool {
-    mvcc::bytes_in_use(engine).is_ok_and(|in_use| in_use.saturating_mul(4) < engine.disk_bytes())
+    mvcc::bytes_in_use(engine).is_ok_and(|in_use| in_use.saturating_mul(ROW_SPACE_FACTOR) < engine.disk_bytes())
 }
 
 async fn exchange(

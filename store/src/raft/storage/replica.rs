@@ -75,15 +75,8 @@ impl Replica {
     }
 
     /// Waits for `work` for as long as a request may take. A large delete that is still being applied then adds its time.
-    pub(crate) async fn within_budget<F: Future>(&self, mut work: Pin<&mut F>) -> Result<F::Output, Elapsed> {
-        let elapsed = match timeout(self.timing.budget, work.as_mut()).await {
-            Ok(done) => return Ok(done),
-            Err(elapsed) => elapsed,
-        };
-        match self.time_for_deletes() {
-            Duration::ZERO => Err(elapsed),
-            further => timeout(further, work).await,
-        }
+    pub(crate) async fn within_budget<F: Future>(&self, work: Pin<&mut F>) -> Result<F::Output, Elapsed> {
+        timeout_with_extension(self.timing.budget, || self.time_for_deletes(), work).await
     }
 
     /// The cluster version as this member has applied it.
@@ -103,5 +96,41 @@ impl Replica {
     pub(crate) fn end(&self, reason: String) {
         *self.fatal.lock().expect("no holder panics") = Some(reason);
         self.shutdown.cancel();
+    }
+}
+
+/// Like `timeout`, but asks once for an `extension` when `limit` has passed.
+async fn timeout_with_extension<F: Future>(
+    limit: Duration,
+    extension: impl FnOnce() -> Duration,
+    mut work: Pin<&mut F>,
+) -> Result<F::Output, Elapsed> {
+    let elapsed = match timeout(limit, work.as_mut()).await {
+        Ok(done) => return Ok(done),
+        Err(elapsed) => elapsed,
+    };
+    match extension() {
+        Duration::ZERO => Err(elapsed),
+        further => timeout(further, work).await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_gets_one_extension() {
+        let seconds = Duration::from_secs;
+        for (work, extension, expected) in [(6, 0, Ok(6)), (9, 0, Err(7)), (9, 5, Ok(9)), (20, 5, Err(12))] {
+            let begun = Instant::now();
+            let result = timeout_with_extension(seconds(7), || seconds(extension), pin!(sleep(seconds(work)))).await;
+            let took = begun.elapsed().as_secs();
+            assert_eq!(result.map(|()| took).map_err(|_| took), expected);
+        }
     }
 }
