@@ -11,6 +11,7 @@ mod lease;
 mod mvcc;
 mod network;
 mod process;
+pub(crate) mod release;
 mod server;
 mod watch;
 
@@ -46,6 +47,7 @@ pub struct Metrics {
     pub grpc: Grpc,
     /// `process_*`, `os_fd_*`.
     pub process: Process,
+    pub(crate) release: release::Release,
     registry: Registry,
 }
 
@@ -69,6 +71,7 @@ impl Metrics {
             watch: Watch::register(&registry)?,
             grpc: Grpc::register(&registry, level)?,
             process: Process::register(&registry)?,
+            release: release::Release::register(&registry)?,
             registry,
         })
     }

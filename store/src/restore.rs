@@ -27,7 +27,9 @@ use crate::{backup, mvcc};
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The directory exists and is not empty.
-    #[error("data directory {0} exists and is not empty; restore into a new or empty directory")]
+    #[error(
+        "data directory {0} exists and is not empty; restore into a new or empty directory, or add --replace to set its data aside"
+    )]
     Exists(String),
     /// This member is not in the new cluster.
     #[error("--initial-cluster does not name member {0:?}; add it, or correct --name")]

@@ -36,6 +36,9 @@ pub use crate::etcd_flags::{LogOutput, Logging};
 const LIBRARIES: [&str; 9] =
     ["axum", "h2", "hyper", "hyper_util", "object_store", "reqwest", "rustls", "tonic", "tower"];
 
+/// The prefixes of the only targets that log at debug level. Libraries' debug events can hold values, tokens and a pod's variables.
+const DEBUG_TARGETS: [&str; 3] = ["fairlead", "raft", "archive"];
+
 /// The layer that [`start`] has installed.
 static INSTALLED: OnceLock<Lines> = OnceLock::new();
 
@@ -63,7 +66,10 @@ pub fn start(logging: &Logging) -> anyhow::Result<()> {
             let quiet = LIBRARIES.map(|library| (library, level.min(LevelFilter::WARN)));
             // openraft warns of every call that a lost peer does not answer; we tell who leads and who is lost.
             let raft = ("openraft", level.min(LevelFilter::ERROR));
-            Targets::new().with_default(level).with_targets(quiet).with_targets([raft])
+            let own = DEBUG_TARGETS.map(|target| (target, level));
+            Targets::new()
+                .with_default(level.min(LevelFilter::INFO))
+                .with_targets(quiet.into_iter().chain(own).chain([raft]))
         }
     };
     let sinks = logging.outputs.iter().map(Sink::open).collect::<anyhow::Result<Vec<_>>>()?;
@@ -73,9 +79,6 @@ pub fn start(logging: &Logging) -> anyhow::Result<()> {
         .with(lines.with_filter(targets))
         .try_init()
         .context("logging has been started twice")?;
-    if level > tracing::level_filters::STATIC_MAX_LEVEL {
-        tracing::warn!("this build has no debug events, so --log-level debug shows no more than info");
-    }
     Ok(())
 }
 

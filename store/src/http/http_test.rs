@@ -128,6 +128,8 @@ async fn metrics_tell_what_the_doors_tell() {
         "etcd_server_id{server_id=\"a1\"} 1",
         "etcd_server_version{server_version=\"3.7.1\"} 1",
         "etcd_cluster_version{cluster_version=\"3.7\"} 1",
+        concat!("fairlead_build_info{release=\"", env!("CARGO_PKG_VERSION"), "\"} 1"),
+        &format!("fairlead_cluster_version {}", ctx.members.cluster_version()),
         "etcd_server_proposals_committed_total 11",
         "etcd_server_proposals_applied_total 10",
         "etcd_server_quota_backend_bytes 2147483648",

@@ -42,6 +42,8 @@ fn refresh(ctx: &Context) {
     let cluster_version = ctx.cluster_version();
     server.cluster_version.reset();
     server.cluster_version.with_label_values(&[cluster_version.trim_end_matches(".0")]).set(1);
+    ctx.metrics.release.build_info.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
+    ctx.metrics.release.cluster_version.set(ctx.members.cluster_version().into());
     let checks = &ctx.extras().options.cluster;
     let gates = [
         ("InitialCorruptCheck", checks.initial_corrupt_check),

@@ -10,6 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -20,6 +21,9 @@ use super::sync_mark::{MarkWriter, SyncMark};
 use super::tail::{Group, Op, Shared, next_index};
 use super::{Config, Error, LogId, Metrics, State};
 use crate::planted::{self, Bug};
+
+/// From this time on a sync gets a debug line. etcd asks of a disk that 99 % of its syncs are faster.
+const SLOW_SYNC: Duration = Duration::from_millis(10);
 
 /// Memory that the write buffer keeps between groups.
 const BUFFER_KEEP_BYTES: usize = 1 << 20;
@@ -148,7 +152,11 @@ impl Writer {
                 synced.map_err(Error::io("sync", &self.segment.path))?;
             }
         }
-        self.metrics.fsync.observe(began.elapsed().as_secs_f64());
+        let took = began.elapsed();
+        self.metrics.fsync.observe(took.as_secs_f64());
+        if took >= SLOW_SYNC {
+            tracing::debug!(took_ms = took.as_millis() as u64, "slow sync of the Raft log");
+        }
         self.cursor.is_dirty = false;
         if self.disk.syncs() {
             self.cursor.synced = self.cursor.written;

@@ -89,9 +89,7 @@ impl Phases {
         self.enter(Phase::Queue);
         let took = self.entered - self.begun;
         self.ctx.durations().request(self.method, result.is_ok(), took);
-        if took > self.ctx.limits.slow_request {
-            self.log(took, if result.is_ok() { "ok" } else { "refused" });
-        }
+        self.log(took, if result.is_ok() { "ok" } else { "refused" });
     }
 
     /// What took how long, by the names that the log gives.
@@ -109,6 +107,33 @@ impl Phases {
     }
 
     fn log(&self, took: Duration, outcome: &'static str) {
+        if took > self.ctx.limits.slow_request {
+            self.log_as_slow(took, outcome);
+        } else if tracing::enabled!(tracing::Level::DEBUG) {
+            self.log_at_debug_level(took, outcome);
+        }
+    }
+
+    #[cold]
+    fn log_at_debug_level(&self, took: Duration, outcome: &'static str) {
+        let [queue_us, barrier_us, replicate_us, apply_us, read_us, compact_us] =
+            self.parts().map(|(_, spent)| spent.as_micros() as u64);
+        tracing::debug!(
+            method = self.method,
+            key = %self.key.escape_ascii(),
+            outcome,
+            took_us = took.as_micros() as u64,
+            queue_us,
+            barrier_us,
+            replicate_us,
+            apply_us,
+            read_us,
+            compact_us,
+            "request stats"
+        );
+    }
+
+    fn log_as_slow(&self, took: Duration, outcome: &'static str) {
         let parts = self.parts();
         let [queue, barrier, replicate, apply, read, compact] = parts.map(|(_, spent)| spent.as_millis() as u64);
         let guilty = parts.into_iter().max_by_key(|(_, spent)| *spent).map_or("", |(name, _)| name);
@@ -136,8 +161,6 @@ impl Drop for Phases {
         }
         self.enter(self.current);
         let took = self.entered - self.begun;
-        if took > self.ctx.limits.slow_request {
-            self.log(took, "canceled by the client");
-        }
+        self.log(took, "canceled by the client");
     }
 }

@@ -48,11 +48,7 @@ impl Verdict {
 
     fn violated(&mut self, policy: &str, binding: &Binding, violation: &Violation) {
         if violation.is_pardoned {
-            tracing::debug!(
-                policy,
-                said = violation.message,
-                "failed to evaluate a policy expression; admitting the request"
-            );
+            tracing::debug!(policy, "failed to evaluate a policy expression; admitting the request");
             return;
         }
         for action in &binding.actions {

@@ -1,5 +1,6 @@
 //! The types that all parts of `raft` share. They have no state and no tasks.
 
+pub(super) mod ballot;
 pub(super) mod consensus;
 pub(super) mod error;
 pub(super) mod runtime;

@@ -27,6 +27,7 @@ use super::metered::Called;
 use super::way::Way;
 use super::{append, snapshot};
 use crate::member::Seats;
+use crate::raft::base::ballot::Ballot;
 use crate::raft::base::timing::Timing;
 use crate::raft::base::types::{
     AppendError, AppendRequest, AppendResult, Peer, TransferRequest, TypeConfig, Vote, VoteRequest, VoteResponse,
@@ -366,6 +367,25 @@ impl Network {
         }
         Ok(Frame { body: wire::encode_vote_request(request) })
     }
+
+    async fn request_vote(&mut self, request: &VoteRequest) -> RpcResult<VoteResponse> {
+        let frame = self.campaign(request)?;
+        let mut response =
+            pin!(call(self.timing.sync_deadline(), self.client.raft.vote(frame), wire::decode_vote_response));
+        // The next pre-vote would wait for the voter's disk too. Without one, the next term would begin before the response.
+        if !self.timing.pre_vote {
+            tokio::select! {
+                biased;
+                response = &mut response => return response,
+                () = self.voting.pause().end_after(self.timing.election * 2 / 3, 1) => {}
+            }
+        }
+        response.await
+    }
+
+    fn log_ballot(&self, round: &'static str, request: &VoteRequest, response: &RpcResult<VoteResponse>) {
+        Ballot { round, voter: self.client.target, request }.log(response.as_ref().map_err(|error| error as _));
+    }
 }
 
 impl RaftNetworkV2<TypeConfig> for Network {
@@ -377,6 +397,8 @@ impl RaftNetworkV2<TypeConfig> for Network {
         let since = self.client.contact.appends();
         if self.regular && since.is_some_and(|since| since > LATE_INTERVALS * self.timing.heartbeat) {
             self.exporter.metrics().server.heartbeat_send_failures_total.inc();
+            let (peer, gap_ms) = (crate::raft::MemberId(self.client.target), since.map(|it| it.as_millis() as u64));
+            tracing::debug!(target: "raft", %peer, gap_ms, "sending a heartbeat late; this member lacks CPU time or was paused");
         }
         let (mut raft, deadline, (prev, last)) =
             (self.client.raft.clone(), self.timing.election, (rpc.prev_log_id, rpc.last_log_id()));
@@ -414,23 +436,16 @@ impl RaftNetworkV2<TypeConfig> for Network {
     }
 
     async fn vote(&mut self, rpc: VoteRequest, _: RPCOption) -> RpcResult<VoteResponse> {
-        let frame = self.campaign(&rpc)?;
-        let mut response =
-            pin!(call(self.timing.sync_deadline(), self.client.raft.vote(frame), wire::decode_vote_response));
-        // The next pre-vote would wait for the voter's disk too. Without one, the next term would begin before the response.
-        if !self.timing.pre_vote {
-            tokio::select! {
-                biased;
-                response = &mut response => return response,
-                () = self.voting.pause().end_after(self.timing.election * 2 / 3, 1) => {}
-            }
-        }
-        response.await
+        let response = self.request_vote(&rpc).await;
+        self.log_ballot("vote", &rpc, &response);
+        response
     }
 
     async fn pre_vote(&mut self, rpc: VoteRequest, option: RPCOption) -> RpcResult<VoteResponse> {
         let frame = self.campaign(&rpc)?;
-        call(option.hard_ttl(), self.client.raft.pre_vote(frame), wire::decode_vote_response).await
+        let response = call(option.hard_ttl(), self.client.raft.pre_vote(frame), wire::decode_vote_response).await;
+        self.log_ballot("pre-vote", &rpc, &response);
+        response
     }
 
     async fn full_snapshot(

@@ -19,6 +19,7 @@ use futures::{Stream, StreamExt, TryStreamExt};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::syncing;
+use crate::raft::base::ballot::Ballot;
 use crate::raft::base::wire;
 use crate::raft::membership::admission::Admitting;
 use crate::raft::node::Node;
@@ -159,8 +160,9 @@ impl raft_server::Raft for PeerService {
         let vote = vote.map_err(bad)?;
         let response = match self.node.replica.voting.reject_if_behind(&vote) {
             Some(rejection) => rejection,
-            None => self.node.replica.raft.vote(vote).await.map_err(dead)?,
+            None => self.node.replica.raft.vote(vote.clone()).await.map_err(dead)?,
         };
+        Ballot { round: "vote", voter: self.node.replica.me, request: &vote }.log(Ok(&response));
         Ok(Response::new(Frame { body: wire::encode_vote_response(&response) }))
     }
 
@@ -170,9 +172,10 @@ impl raft_server::Raft for PeerService {
         let vote = vote.map_err(bad)?;
         let mut response = match self.node.replica.voting.reject_if_behind(&vote) {
             Some(rejection) => rejection,
-            None => self.node.replica.raft.pre_vote(vote).await.map_err(dead)?,
+            None => self.node.replica.raft.pre_vote(vote.clone()).await.map_err(dead)?,
         };
         response.vote_granted &= !self.node.replica.voting.is_paused();
+        Ballot { round: "pre-vote", voter: self.node.replica.me, request: &vote }.log(Ok(&response));
         Ok(Response::new(Frame { body: wire::encode_vote_response(&response) }))
     }
 

@@ -2,6 +2,7 @@
 
 mod catch_up;
 mod changes;
+mod debug_log;
 mod flags;
 mod harness;
 mod joining;
