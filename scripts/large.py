@@ -242,9 +242,17 @@ class Run(contextlib.ExitStack):
     def command(self, name, *arguments):
         self.finish(name, self.spawn(name, *arguments))
 
+    def evict(self):
+        """Takes the data out of the page cache. Otherwise the tenth would be read from memory, and the full size from the disk."""
+        for directory, _, names in os.walk(self.data_directory):
+            for name in names:
+                with contextlib.suppress(FileNotFoundError), open(Path(directory, name), "rb") as file:
+                    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
     @contextlib.contextmanager
     def step(self, name):
         """The heap is that of the largest member or command, since the step before."""
+        self.evict()
         begun = time.monotonic()
         yield
         seconds = time.monotonic() - begun
