@@ -32,8 +32,7 @@ use crate::{
     approver, archive, archive_health, clock, encryption, join, manifests, membership, objects, pool_notice, restore,
 };
 
-/// A node that has run before then starts without this server's control plane. A removed server has exited by then, and does not
-/// register its Node again.
+/// A node that has run before then starts without this server's control plane.
 const NODE_START_WITHIN: Duration = Duration::from_secs(10);
 const RENEWAL_CHECK_MAX: Duration = Duration::from_secs(600);
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -104,6 +103,7 @@ async fn start_store(
         tracing::info!(from = %old.address, to = %state.address, "this server has a new address");
     }
     membership::wait_for_quorum(secrets, state.address).await?;
+    restore::former_servers::remove(data, &state, secrets, options).await?;
     data.save(&ServerState { stage: Stage::Member, ..state })
 }
 
@@ -245,7 +245,7 @@ async fn serve(
         tokio::select! {
             result = announce => result,
             Err(error) = publication.finish() => Err(error),
-            never = servers.follow(&admin), if !options.disable_agent => match never {},
+            never = servers.follow(&keyring), if !options.disable_agent => match never {},
             never = keyring.follow() => match never {},
             never = repeat("follow the cluster's settings", shared::INTERVAL, follow_settings), if !secrets.is_hub => match never {},
             never = manifests::follow(&admin, &manifests) => match never {},

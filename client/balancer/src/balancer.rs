@@ -18,7 +18,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::probe::{Connect, Prober};
+use crate::probe::{Connect, Fault, Prober};
+use crate::source;
 
 pub(crate) const SERVERS_MAX: usize = 16;
 /// Further connections wait in the listener's backlog.
@@ -44,13 +45,20 @@ pub struct Balancer {
     prober: Prober,
     /// Whether no server has responded to the last check.
     is_cut_off: AtomicBool,
+    /// Whether it adds the servers that the cluster lists.
+    learns: bool,
 }
 
 impl Balancer {
     /// Begins with the first of `servers`, which are `HOST:PORT`.
     pub fn new(servers: Vec<String>) -> Balancer {
         let current = watch::Sender::new(servers.first().cloned().unwrap_or_default());
-        Balancer { current, servers: servers.into(), prober: Prober::default(), is_cut_off: false.into() }
+        Balancer { current, servers: servers.into(), prober: Prober::default(), is_cut_off: false.into(), learns: true }
+    }
+
+    /// Like [`Balancer::new`], but only [`Balancer::reset`] changes its servers.
+    pub(crate) fn restricted_to(servers: Vec<String>) -> Balancer {
+        Balancer { learns: false, ..Balancer::new(servers) }
     }
 
     fn known(&self) -> MutexGuard<'_, Vec<String>> {
@@ -67,16 +75,17 @@ impl Balancer {
     }
 
     /// Checks the current server. If it fails, or is clearly slower than another one, changes to the first other that responds.
+    /// A server that rejects the credentials is used only while no other accepts them.
     #[fairlead_task::compiled_once]
     pub async fn check(&self, connect: Connect<'_>) {
         self.check_with(|server| self.prober.probe(server, connect)).await;
     }
 
     /// `probe` returns the servers that a healthy server lists.
-    async fn check_with<F: Future<Output = Result<Vec<String>, String>>>(&self, probe: impl Fn(String) -> F) {
+    async fn check_with<F: Future<Output = Result<Vec<String>, Fault>>>(&self, probe: impl Fn(String) -> F) {
         let probe = |server: String| {
             let response = timeout(CHECK_WITHIN, probe(server.clone()));
-            response.map(|result| (server, result.unwrap_or_else(|_| Err("it does not respond".to_owned()))))
+            response.map(|result| (server, result.unwrap_or_else(|_| Err(silent()))))
         };
         let mut others = self.servers();
         let current = others.remove(0);
@@ -90,15 +99,22 @@ impl Balancer {
         };
         let replacement = async {
             drop(timeout(SUSPECT_AFTER, own.clone()).await);
-            let mut probes: FuturesUnordered<_> = others.into_iter().map(&probe).collect();
+            let (mut probes, mut rejecting) = (others.into_iter().map(&probe).collect::<FuturesUnordered<_>>(), None);
             while let Some((server, result)) = probes.next().await {
-                if let Ok(listed) = result {
-                    let own =
-                        timeout(GRACE, own.clone()).await.unwrap_or_else(|_| Err("it does not respond".to_owned()));
-                    return (own, Some((server, listed)));
+                match result {
+                    Ok(listed) => {
+                        let own = timeout(GRACE, own.clone()).await.unwrap_or_else(|_| Err(silent()));
+                        return (own, Some((server, listed)));
+                    }
+                    Err(Fault::Rejects(_)) => rejecting = rejecting.or(Some((server, Vec::new()))),
+                    Err(Fault::Down(_)) => {}
                 }
             }
-            (own.clone().await, None)
+            // The node agent can renew its certificate through a server that rejects it.
+            match own.clone().await {
+                Err(Fault::Rejects(_)) => (Ok(Vec::new()), None),
+                own => (own, rejecting),
+            }
         };
         let outcome = tokio::select! {
             biased;
@@ -107,7 +123,7 @@ impl Balancer {
         };
         match outcome {
             (Ok(listed), _) => self.learn(listed),
-            (Err(error), Some((server, listed))) => {
+            (Err(Fault::Rejects(error) | Fault::Down(error)), Some((server, listed))) => {
                 if replace(&self.current, &current, &server) {
                     tracing::warn!(
                         from = current,
@@ -118,7 +134,7 @@ impl Balancer {
                 }
                 self.learn(listed);
             }
-            (Err(error), None) => {
+            (Err(Fault::Rejects(error) | Fault::Down(error)), None) => {
                 if !self.is_cut_off.swap(true, Ordering::Relaxed) {
                     tracing::warn!(server = current, error, "no server responds");
                 }
@@ -137,7 +153,10 @@ impl Balancer {
     }
 
     /// Adds servers that the cluster lists. At most 16 are known; those that have not been listed for longest are dropped.
-    pub fn learn(&self, mut listed: Vec<String>) {
+    pub(crate) fn learn(&self, mut listed: Vec<String>) {
+        if !self.learns {
+            return;
+        }
         let mut servers = self.known();
         servers.retain(|server| !listed.contains(server));
         listed.append(&mut servers);
@@ -171,6 +190,10 @@ impl Balancer {
             }
         }
     }
+}
+
+fn silent() -> Fault {
+    Fault::Down("it does not respond".to_owned())
 }
 
 /// Changes the current server, unless that has happened meanwhile.
@@ -224,6 +247,7 @@ async fn forward(mut client: TcpStream, current: watch::Sender<String>, servers:
     if address != first && *current.borrow() == address {
         changes.mark_unchanged();
     }
+    let (Ok(local), Ok(peer)) = (server.local_addr(), server.peer_addr()) else { return };
     let copy = async {
         server.set_nodelay(true)?;
         client.set_nodelay(true)?;
@@ -239,6 +263,7 @@ async fn forward(mut client: TcpStream, current: watch::Sender<String>, servers:
     tokio::select! {
         _ = copy => {}
         () = abandoned => {}
+        () = source::replaced(local.ip(), peer) => {}
     }
 }
 
@@ -277,6 +302,30 @@ mod tests {
         }
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn check_uses_a_server_that_rejects_the_node_only_if_no_other_accepts_it() {
+        // What `a`, `b` and `c` do, and the choice.
+        for (behaviors, expected) in [
+            (["slow", "rejects", "hangs"], "a"),
+            (["hangs", "rejects", "slow"], "c"),
+            (["rejects", "rejects", "slow"], "c"),
+            (["rejects", "rejects", "hangs"], "a"),
+            (["hangs", "rejects", "hangs"], "b"),
+        ] {
+            let balancer = Balancer::new(vec!["a".into(), "b".into(), "c".into()]);
+            let probe = |server: String| async move {
+                match behaviors["abc".find(&server).unwrap()] {
+                    "rejects" => return Err(Fault::Rejects("401".to_owned())),
+                    "slow" => sleep(Duration::from_secs(3)).await,
+                    _ => std::future::pending().await,
+                }
+                Ok(Vec::new())
+            };
+            balancer.check_with(probe).await;
+            assert_eq!(balancer.servers()[0], expected, "{behaviors:?}");
+        }
+    }
+
     #[tokio::test]
     async fn connections_move_to_a_learned_server_only_when_the_current_one_fails() {
         let ((front, address), (first, a), (second, b)) = (listen().await, listen().await, listen().await);
@@ -291,13 +340,11 @@ mod tests {
         let test = async {
             balancer.check_with(|_| ready(Ok(vec![b.clone(), a.clone()]))).await;
             let (mut client, mut accepted) = greeted_by(&first).await;
-            balancer.check_with(|_| ready(Err("down".to_owned()))).await;
+            balancer.check_with(|_| ready(Err(silent()))).await;
             accepted.write_u8(8).await.unwrap();
             assert_eq!(client.read_u8().await.unwrap(), 8);
 
-            balancer
-                .check_with(|server| ready(if server == b { Ok(vec![b.clone()]) } else { Err("down".to_owned()) }))
-                .await;
+            balancer.check_with(|server| ready(if server == b { Ok(vec![b.clone()]) } else { Err(silent()) })).await;
             assert!(client.read_u8().await.is_err());
             greeted_by(&second).await;
             assert_eq!(balancer.servers(), [b.clone(), a.clone()]);

@@ -2,9 +2,12 @@
 //!
 //! The file has one `HOST:PORT` on each line, and the first is used first. The balancer learns further servers from the cluster.
 //! When the file changes it forgets those, and leaves a server that the file does not have.
+//!
+//! A file that begins with a loopback address is a server's, and nothing is learned beside it. The server knows which others
+//! share its store, while the Endpoints in a restored store may name those of the original cluster, which has the same CA.
 
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -93,7 +96,7 @@ impl Failover {
     /// Forwards connections, and checks their server with the CA and the credentials that `config` returns. Never returns.
     #[fairlead_task::compiled_once]
     pub async fn run(&self, config: &(dyn Fn() -> rest::Config + Sync)) {
-        let balancer = Balancer::new(self.listed.clone());
+        let balancer = self.balancer();
         let connect =
             |server: &str| Client::new(at(server, config()), rest::Options::default()).map_err(|error| chain(&error));
         let check = async {
@@ -104,6 +107,13 @@ impl Failover {
             }
         };
         tokio::join!(balancer.serve(&self.listener), check, self.follow_file(&balancer));
+    }
+
+    fn balancer(&self) -> Balancer {
+        match self.listed.first().and_then(|first| first.parse::<SocketAddr>().ok()) {
+            Some(first) if first.ip().is_loopback() => Balancer::restricted_to(self.listed.clone()),
+            _ => Balancer::new(self.listed.clone()),
+        }
     }
 
     /// A file that has become unusable changes nothing.
@@ -151,6 +161,18 @@ mod tests {
         {
             write(text);
             tokio::time::timeout(CHECK_INTERVAL * 2, failover.follow_file(&balancer)).await.unwrap_err();
+            assert_eq!(balancer.servers(), expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_servers_node_uses_only_the_servers_in_its_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let kubeconfig = directory.path().join("node.kubeconfig");
+        for (first, expected) in [("127.0.0.1:1", vec!["127.0.0.1:1"]), ("a:1", vec!["a:1", "b:1"])] {
+            std::fs::write(list_file(&kubeconfig), first).unwrap();
+            let balancer = Failover::beside(&kubeconfig).unwrap().unwrap().balancer();
+            balancer.learn(vec!["b:1".to_owned()]);
             assert_eq!(balancer.servers(), expected);
         }
     }

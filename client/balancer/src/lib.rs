@@ -6,6 +6,7 @@
 mod balancer;
 mod failover;
 mod probe;
+mod source;
 
 pub use balancer::Balancer;
 pub use failover::{Failover, list_file, list_text, parse_list};

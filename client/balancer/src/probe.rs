@@ -28,6 +28,14 @@ pub async fn list_servers(client: &Client) -> Result<Vec<SocketAddr>, rest::Erro
     Ok(servers)
 }
 
+/// Why a check has failed.
+#[derive(Clone, Debug)]
+pub(crate) enum Fault {
+    /// 401 or 403. A server can respond so without its store, and the cause may be the node's expired certificate.
+    Rejects(String),
+    Down(String),
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Prober {
     /// The server and the client of the last check that succeeded. Every other check opens a new connection.
@@ -44,17 +52,18 @@ impl Prober {
     }
 
     /// The servers that `server` lists, if it is healthy.
-    pub(crate) async fn probe(&self, server: String, connect: Connect<'_>) -> Result<Vec<String>, String> {
+    pub(crate) async fn probe(&self, server: String, connect: Connect<'_>) -> Result<Vec<String>, Fault> {
         let known = self.last().take_if(|(last, _)| *last == server);
-        let client = known.map_or_else(|| connect(&server), |(_, client)| Ok(client))?;
+        let client = known.map_or_else(|| connect(&server), |(_, client)| Ok(client)).map_err(Fault::Down)?;
         match list_servers(&client).await {
             Ok(servers) => {
                 *self.last() = Some((server, client));
                 Ok(servers.iter().map(ToString::to_string).collect())
             }
-            // The server works. The node agent renews an expired certificate through it.
-            Err(error) if error.status().is_some_and(|status| [401, 403].contains(&status.code)) => Ok(Vec::new()),
-            Err(error) => Err(chain(&error)),
+            Err(error) if error.status().is_some_and(|status| [401, 403].contains(&status.code)) => {
+                Err(Fault::Rejects(chain(&error)))
+            }
+            Err(error) => Err(Fault::Down(chain(&error))),
         }
     }
 }

@@ -36,6 +36,12 @@ pub(crate) fn list(entries: &[mvccpb::KeyValue]) -> Result<Vec<(u64, String)>> {
     named.map(|(entry, name)| Ok((decode(entry)?.id, String::from_utf8_lossy(name).into_owned()))).collect()
 }
 
+/// The addresses of the listed servers.
+pub(crate) async fn addresses(client: &Client) -> Result<Vec<IpAddr>> {
+    let entries = client.range(kv::prefix(NAMES)).await.during("read the list of servers")?.kvs;
+    entries.iter().map(|entry| Ok(decode(entry)?.address)).collect()
+}
+
 fn name_taken(name: &str, other: Registration) -> Error {
     Error::permanent(format_args!(
         "the cluster already has a server named {name}, at {}; set --node-name, or if this machine replaces that one, \

@@ -27,6 +27,14 @@ fn claim_of(secrets: &Secrets) -> String {
     format!("server {}", hex(&digest(&SHA256, secrets.service_account_key.as_bytes()).as_ref()[..16]))
 }
 
+impl Datastore {
+    /// Whether the apiserver at `server` uses this store. A restored copy has the claim too, but not the present revision.
+    pub(crate) async fn is_used_by(&self, server: &str, secrets: &Secrets) -> Result<bool> {
+        let (before, theirs) = (self.revision().await?, join::store_revision(server, secrets).await?);
+        Ok((before..=self.revision().await?).contains(&theirs))
+    }
+}
+
 /// Rejects the flags that are for the embedded store.
 pub(crate) fn check_flags(options: &ServerOptions) -> Result<()> {
     let extra = options.extra(fairlead_assembly::Component::Apiserver);
@@ -151,11 +159,7 @@ impl Start<'_> {
                 "the cluster at {server} has an embedded store; join it without the --datastore flags"
             )));
         }
-        // A restored copy of the store has the claim too, but not its present revision.
-        let is_same_store = async || {
-            let (before, theirs) = (self.datastore.revision().await?, join::store_revision(server, &secrets).await?);
-            Ok((before..=self.datastore.revision().await?).contains(&theirs))
-        };
+        let is_same_store = async || self.datastore.is_used_by(server, &secrets).await;
         if self.datastore.inspect(self.limit()).await? != Content::Claimed(claim_of(&secrets))
             || !retry("the store", self.limit(), is_same_store).await?
         {

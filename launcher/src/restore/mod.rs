@@ -2,6 +2,7 @@
 //!
 //! `snapshot restore` chooses the new revision. It is given all that is known of the revisions that clients may have seen.
 
+pub(crate) mod former_servers;
 mod keys;
 mod source;
 
@@ -100,7 +101,7 @@ pub(crate) async fn restore(data: &DataDir, options: &ServerOptions, executable:
     // Its output explains how to start a store by hand, which does not apply here.
     let output = source.run("snapshot restore", &flags, &[&backup.file]).await?;
     keys.install(data)?;
-    crate::server_list::reset(data)?;
+    former_servers::schedule_removal(data)?;
     data.save(&ServerState { name, address, stage: Stage::Member })?;
     if !in_place {
         exchange(data, &staged, now)?;

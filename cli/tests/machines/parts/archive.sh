@@ -34,6 +34,8 @@ cp n{1,2}/etc/fairlead/config.yaml
 on 2 'fairlead server --restore archive' &>>commands.log
 start 2 'fairlead server'
 logs 2 'the server is ready'
+listed=$(on 2 "kubectl --kubeconfig $DATA/admin.kubeconfig get endpoints,endpointslices -o yaml" 2>>commands.log)
+! grep -qw 10.0.0.1 <<<"$listed" || fail 'the Service kubernetes of the drill leads to the running cluster'
 on 2 "fairlead certificate rotate-ca; kubectl --kubeconfig $DATA/admin.kubeconfig create secret generic in-the-drill" &>>commands.log
 drill=$(ls archive | grep -vx "$old")
 eventually on 2 "fairlead snapshot changes archive --timeline $drill --prefix /registry/secrets/default/in-the-drill | grep PUT"
