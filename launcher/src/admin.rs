@@ -287,7 +287,7 @@ async fn status(data: &DataDir) -> Result<()> {
     Ok(())
 }
 
-/// The member goes first: that stops the server, which would otherwise register its Node again.
+/// The member goes first: a server registers its Node only through its own apiserver, which then has no store.
 async fn remove_server(data: &DataDir, name: &str) -> Result<()> {
     let ((secrets, record), admin) = (read(data).await?, admin_client(data)?);
     let (nodes, has_settings) = (Api::<Node>::new(&admin), Shared::has_any_of(&admin, name).await?);

@@ -70,6 +70,8 @@ struct Clients {
     general: Client,
     heartbeat: Client,
     events: Client,
+    /// See [`Reporter::registration`].
+    registration: Client,
 }
 
 /// What the nodes of one agent share.
@@ -259,7 +261,8 @@ impl Agent {
             tracing::info!("there is no --kubeconfig, so only static pods run");
             let pipe = Arc::new(|| Err(std::io::Error::other("the node agent has no --kubeconfig")));
             let client = Client::piped(pipe, Options::default()).map_err(|error| chain(&error))?;
-            return Ok((Clients { general: client.clone(), heartbeat: client.clone(), events: client }, joined));
+            let (general, heartbeat, events) = (client.clone(), client.clone(), client.clone());
+            return Ok((Clients { general, heartbeat, events, registration: client }, joined));
         };
         let identity = Identity::load(settings, &config.cert_dir, name, environment.clock)?;
         let nodes = u32::try_from(config.node_names.len()).unwrap_or(u32::MAX);
@@ -267,13 +270,15 @@ impl Agent {
         let client = |Rate(rate, burst)| {
             connect(identity.config(), Rate(rate.saturating_mul(nodes), burst.saturating_mul(nodes)))
         };
-        let clients = Clients {
-            general: client(config.api_rate)?,
-            heartbeat: client(Rate::default())?,
-            events: client(config.event_rate)?,
+        let (general, heartbeat, events) =
+            (client(config.api_rate)?, client(Rate::default())?, client(config.event_rate)?);
+        let registration = match identity.unbalanced_config() {
+            Some(config) => connect(config, Rate::default())?,
+            None => heartbeat.clone(),
         };
+        let clients = Clients { general, heartbeat, events, registration };
         let rejections = Arc::clone(&self.rejections);
-        let all = [clients.general.clone(), clients.heartbeat.clone(), clients.events.clone()];
+        let all = [&clients.general, &clients.heartbeat, &clients.events, &clients.registration].map(Client::clone);
         self.tasks.push(Box::pin(async move {
             identity.maintain(&move |config| connect(config, Rate::default()), &all, &sender, &rejections).await;
         }));
@@ -378,6 +383,7 @@ impl Agent {
             rejections: Arc::clone(&self.rejections),
             profile: Arc::clone(profile),
             client: clients.heartbeat.clone(),
+            registration: clients.registration.clone(),
             clock: *clock,
             events,
             announces: config.node_names.len() <= events::QUEUE_MAX / 10,

@@ -28,6 +28,8 @@ pub(crate) struct Bench {
     pub(crate) runtime: FakeRuntime,
     /// The configuration of every client that was built.
     pub(crate) connections: Arc<Mutex<Vec<rest::Config>>>,
+    /// What responds at the kubeconfig's own address.
+    own_server: Cluster,
     directory: tempfile::TempDir,
 }
 
@@ -44,7 +46,8 @@ impl Bench {
     pub(crate) fn new() -> Bench {
         let cluster = Cluster::new();
         let runtime = FakeRuntime::starting_at(cluster.now().seconds * 1_000_000_000);
-        let bench = Bench { cluster, runtime, connections: Arc::default(), directory: tempfile::tempdir().unwrap() };
+        let (own_server, directory) = (cluster.clone(), tempfile::tempdir().unwrap());
+        let bench = Bench { cluster, runtime, connections: Arc::default(), own_server, directory };
         std::fs::write(bench.path("kubeconfig"), KUBECONFIG).unwrap();
         bench
     }
@@ -63,13 +66,14 @@ impl Bench {
         let Request::Run(config, _) = crate::parse(args).unwrap() else { panic!("{line} does not run") };
         let (cluster, connections, runtime) =
             (self.cluster.clone(), Arc::clone(&self.connections), self.runtime.clone());
-        let is_single = config.node_names().len() == 1;
+        let (is_single, own_server) = (config.node_names().len() == 1, self.own_server.clone());
         let environment = Environment {
             clock: cluster.clock(),
             cgroups: self.path("cgroup").exists().then(|| Cgroups::at(self.path("cgroup"))),
             connect: Arc::new(move |config, _| {
+                let server = if config.server.contains("apiserver.invalid") { &own_server } else { &cluster };
                 connections.lock().unwrap().push(config);
-                Ok(cluster.client())
+                Ok(server.client())
             }),
             fake_runtime: Box::new(move || Arc::new(if is_single { runtime.clone() } else { FakeRuntime::new() })),
         };
@@ -179,6 +183,42 @@ async fn a_deleted_or_replaced_node_is_registered_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_existing_node_runs_pods_while_admission_rejects_its_creation_and_its_labels() {
+    let bench = Bench::new();
+    bench.cluster.create(Node::named("", "n"));
+    bench.add_pod("p");
+    let denial = Some(Status::bad_request("denied").to_object());
+    bench.cluster.respond("POST /nodes", denial.clone());
+    bench.cluster.respond("PATCH /nodes/n", denial);
+    let _agent = bench.start("").await;
+    bench.cluster.advance(5).await;
+    assert!(bench.runtime.running("p", "p").is_some());
+    assert_eq!(bench.cluster.requests("POST /nodes").len(), 0);
+
+    bench.cluster.respond("PATCH /nodes/n", None);
+    bench.cluster.advance(10).await;
+    assert!(bench.node().is_ready() && bench.node().label("kubernetes.io/os").is_none());
+    bench.cluster.advance(60).await;
+    assert_eq!(bench.node().label("kubernetes.io/os"), Some("linux"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_own_server_has_lost_its_store_reports_through_others_but_does_not_register_again() {
+    let bench = Bench { own_server: Cluster::new(), ..Bench::new() };
+    bench.own_server.respond("/nodes", Some(Status::internal("no store").to_object()));
+    let listed = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    std::fs::write(bench.path("kubeconfig.servers"), listed.local_addr().unwrap().to_string()).unwrap();
+    bench.cluster.create(Node::named("", "n"));
+    let _agent = bench.start("").await;
+    bench.cluster.advance(1).await;
+    assert!(bench.node().is_ready());
+    bench.cluster.delete::<Node>("n");
+    bench.cluster.advance(10).await;
+    assert!(bench.cluster.find::<Node>("n").is_none());
+    assert!(!bench.own_server.requests("POST /nodes").is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn status_is_restored_at_once_and_what_others_own_is_kept() {
     let bench = Bench::new();
     let agent = bench.start("--node-ip=10.0.0.1,fd00::1").await;
@@ -221,7 +261,9 @@ async fn fake_nodes_share_the_node_watch_and_spread_their_heartbeats() {
     let bench = Bench::new();
     let _agent = bench.start("--fake-nodes=20").await;
     assert_eq!(bench.cluster.list::<Node>().iter().filter(|node| node.is_ready()).count(), 20);
-    assert!(bench.cluster.requests("GET /nodes").len() <= 2);
+    let reads_by_name = bench.cluster.requests("GET /nodes/").len();
+    assert_eq!(reads_by_name, 20);
+    assert!(bench.cluster.requests("GET /nodes").len() - reads_by_name <= 2);
     bench.cluster.advance(20).await;
     let before = bench.cluster.requests("PUT /leases").len();
     bench.cluster.advance(1).await;

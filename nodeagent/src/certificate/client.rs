@@ -96,6 +96,11 @@ impl Identity {
         self.balanced(self.with_current_certificate())
     }
 
+    /// For the kubeconfig's own server, if [`Identity::config`] may lead to others.
+    pub(crate) fn unbalanced_config(&self) -> Option<rest::Config> {
+        self.failover.as_ref().map(|_| self.with_current_certificate())
+    }
+
     fn balanced(&self, config: rest::Config) -> rest::Config {
         match &self.failover {
             Some(failover) => failover.redirect(config),
@@ -117,7 +122,7 @@ impl Identity {
     pub(crate) async fn maintain(
         &self,
         connect: Connect<'_>,
-        clients: &[Client; 3],
+        clients: &[Client; 4],
         joined: &watch::Sender<bool>,
         rejections: &Rejections,
     ) {
@@ -134,7 +139,7 @@ impl Identity {
     async fn keep_certificate(
         &self,
         connect: Connect<'_>,
-        clients: &[Client; 3],
+        clients: &[Client; 4],
         joined: &watch::Sender<bool>,
         rejections: &Rejections,
     ) {

@@ -25,10 +25,15 @@ use crate::machine;
 
 /// How long the pod manager may take to list the runtime's containers for the first time.
 const PODS_START_TIME_MAX: Duration = Duration::from_secs(30);
+/// Long, because each attempt may wait for an admission webhook, and delays the status meanwhile.
+const METADATA_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(crate) struct Reporter {
     pub(crate) profile: Arc<Profile>,
     pub(crate) client: Client,
+    /// Creates the Node, only through the kubeconfig's own server. So a server that has been removed from its cluster does not
+    /// register again through the others.
+    pub(crate) registration: Client,
     pub(crate) clock: Clock,
     pub(crate) events: NodeEvents,
     /// Whether registration records events. Thousands of fake nodes would overflow the queue.
@@ -63,13 +68,16 @@ struct State {
     runtime: RuntimeMonitor,
     started: Instant,
     next_report: Instant,
+    /// When to set the labels and annotations of a Node that this process has not created.
+    metadata_due: Option<Instant>,
 }
 
 impl Reporter {
     /// Returns only if the Node is another machine's, with the error.
     pub(crate) async fn run(mut self, runtime: Arc<dyn Runtime>) -> String {
         let (started, frequency) = (Instant::now(), self.profile.settings.update_frequency);
-        let mut state = State { node: None, runtime: RuntimeMonitor::new(runtime), started, next_report: started };
+        let runtime = RuntimeMonitor::new(runtime);
+        let mut state = State { node: None, runtime, started, next_report: started, metadata_due: None };
         let backoff = |first, most| {
             let [first, most] = [first, most].map(Duration::from_millis);
             Backoff::new(first, most, Duration::from_secs(60), self.client.chance().clone())
@@ -190,6 +198,7 @@ impl Reporter {
             }
         };
         self.check_owner(&node)?;
+        let node = self.update_metadata(&api, state, node).await?;
         let facts = self.facts(state, &pressures);
         let wanted = self.profile.status(node.status(), &facts);
         if wanted == *node.status() && Instant::now() < state.next_report {
@@ -213,38 +222,41 @@ impl Reporter {
         state.next_report = Instant::now() + self.client.chance().between(frequency.mul_f64(0.8), frequency);
     }
 
+    /// Reads first, because admission also runs for the creation of a Node that exists, and may reject or delay it.
     async fn register(&self, api: &Api<Node>, state: &mut State, pressures: &Pressures) -> Result<Arc<Node>, Failure> {
         let name = &self.events.node;
-        if self.profile.settings.register {
-            let node = self.profile.new_node(&self.facts(state, pressures));
-            match api.create(&node).await {
-                Ok(created) => {
-                    tracing::info!(node = name, "registered the Node");
-                    let reasons = plan::transitions(&NodeStatus::default(), created.status());
-                    reasons.into_iter().filter(|_| self.announces).for_each(|reason| self.announce(reason));
-                    self.reported(state);
-                    return Ok(self.accept(state, created));
-                }
-                // A node may be allowed to use a Node that it is not allowed to create. An admission webhook fails with
-                // 500 while its pod is waiting for this node.
-                Err(error) if error.status().is_some_and(|status| [403, 409, 500].contains(&status.code)) => {
-                    if let Some(node) = api.get(name).await? {
-                        return self.adopt(api, state, node).await;
-                    }
-                    return Err(error.into());
-                }
-                Err(error) => return Err(error.into()),
-            }
+        if let Some(node) = api.get(name).await? {
+            self.check_owner(&node)?;
+            state.metadata_due.get_or_insert_with(Instant::now);
+            return Ok(self.accept(state, node));
         }
-        let node = api.get(name).await?;
-        self.adopt(api, state, node.ok_or(Failure::Unregistered)?).await
+        if !self.profile.settings.register {
+            return Err(Failure::Unregistered);
+        }
+        let node = self.profile.new_node(&self.facts(state, pressures));
+        let created = Api::<Node>::new(&self.registration).create(&node).await?;
+        tracing::info!(node = name, "registered the Node");
+        let reasons = plan::transitions(&NodeStatus::default(), created.status());
+        reasons.into_iter().filter(|_| self.announces).for_each(|reason| self.announce(reason));
+        self.reported(state);
+        Ok(self.accept(state, created))
     }
 
-    async fn adopt(&self, api: &Api<Node>, state: &mut State, mut node: Node) -> Result<Arc<Node>, Failure> {
-        self.check_owner(&node)?;
-        if let Some(patch) = self.profile.metadata_patch(&node) {
-            node = api.patch(node.name(), &patch).await?;
+    /// Sets the agent's own labels and annotations on a Node that existed. The node works without them, so a rejection is no failure.
+    async fn update_metadata(&self, api: &Api<Node>, state: &mut State, node: Arc<Node>) -> Result<Arc<Node>, Failure> {
+        if state.metadata_due.take_if(|due| *due <= Instant::now()).is_none() {
+            return Ok(node);
         }
-        Ok(self.accept(state, node))
+        let Some(patch) = self.profile.metadata_patch(&node) else { return Ok(node) };
+        match api.patch(node.name(), &patch).await {
+            Ok(patched) => Ok(self.accept(state, patched)),
+            Err(error) if error.is_not_found() || error.is_conflict() => Err(error.into()),
+            Err(error) => {
+                let (name, error) = (node.name(), chain(&error));
+                tracing::warn!(node = name, error, "cannot update the Node's labels and annotations");
+                state.metadata_due = Some(Instant::now() + METADATA_RETRY_INTERVAL);
+                Ok(node)
+            }
+        }
     }
 }
