@@ -1,10 +1,15 @@
 //! Finds the values of Secrets in any object: in its fields, and in JSON or YAML within its strings, also in base64.
 
+use std::cell::Cell;
+
 use fairlead_api::base64;
 use serde_json::Value;
 
 /// JSON within strings nests without bound, so a string below this depth is masked unread if it may hold a Secret.
 const DEPTH_MAX: usize = 128;
+/// Base64 within JSON is searched in both forms, which doubles the work at each level. So a string is masked once its search
+/// has read this multiple of its length.
+const READS_MAX: usize = 32;
 /// No manifest of a Secret is shorter in base64, and no tool wraps base64 into shorter lines.
 const BASE64_MIN: usize = 32;
 
@@ -13,19 +18,25 @@ pub type Mask<'a> = &'a mut dyn FnMut(&str, &str) -> String;
 
 /// Replaces the data and annotations of every Secret in `value`. Returns whether there were any.
 pub fn mask(value: &mut Value, with: Mask<'_>) -> bool {
-    mask_at(value, &mut String::new(), 0, with)
+    mask_at(value, &mut String::new(), 0, None, with)
 }
 
 /// Whether a string, such as the last-applied annotation, holds a Secret as JSON or YAML, or the base64 of that.
 pub fn is_embedded_in(text: &str) -> bool {
-    is_embedded_at(text, 0)
+    is_embedded_at(text, 0, None)
 }
 
-fn is_embedded_at(text: &str, depth: usize) -> bool {
-    let has_secret = |mut value| mask_at(&mut value, &mut String::new(), depth + 1, &mut |_, _| String::new());
+/// `budget` is the bytes that the search of the outermost string may still read, and `None` if `text` is that string.
+fn is_embedded_at(text: &str, depth: usize, budget: Option<&Cell<usize>>) -> bool {
+    let whole = Cell::new(text.len().saturating_mul(READS_MAX));
+    let budget = budget.unwrap_or(&whole);
+    let Some(left) = budget.get().checked_sub(text.len()) else { return true };
+    budget.set(left);
+    let has_secret =
+        |mut value| mask_at(&mut value, &mut String::new(), depth + 1, Some(budget), &mut |_, _| String::new());
     text.contains("Secret")
         && (depth > DEPTH_MAX || serde_json::from_str(text).map_or_else(|_| resembles_secret(text), has_secret))
-        || base64_runs(text).into_iter().any(|run| is_embedded_at(&decoded(run), depth + 1))
+        || base64_runs(text).into_iter().any(|run| is_embedded_at(&decoded(run), depth + 1, Some(budget)))
 }
 
 /// The stretches of a string that can be base64, without padding. Wrapped lines are joined.
@@ -67,7 +78,7 @@ fn after_key<'a>(text: &'a str, key: &'a str) -> impl Iterator<Item = &'a str> {
     })
 }
 
-fn mask_at(value: &mut Value, place: &mut String, depth: usize, with: Mask<'_>) -> bool {
+fn mask_at(value: &mut Value, place: &mut String, depth: usize, budget: Option<&Cell<usize>>, with: Mask<'_>) -> bool {
     let mut found = false;
     if value["kind"] == "Secret" {
         for pointer in ["/data", "/stringData", "/metadata/annotations"] {
@@ -87,13 +98,13 @@ fn mask_at(value: &mut Value, place: &mut String, depth: usize, with: Mask<'_>) 
         let manifest = &mut value["spec"]["manifest"];
         (*manifest, found) = (with(&format!("{place}/spec/manifest"), &manifest.to_string()).into(), true);
     }
-    if let Some(text) = value.as_str().filter(|text| is_embedded_at(text, depth)) {
+    if let Some(text) = value.as_str().filter(|text| is_embedded_at(text, depth, budget)) {
         (*value, found) = (with(place, text).into(), true);
     }
     let length = place.len();
     let mut descend = |key: &str, inner: &mut Value| {
         place.extend(["/", key]);
-        found |= mask_at(inner, place, depth + 1, with);
+        found |= mask_at(inner, place, depth + 1, budget, with);
         place.truncate(length);
     };
     match value {
@@ -143,5 +154,14 @@ mod tests {
                 assert_eq!(is_embedded_in(&form), expected, "{form}");
             }
         }
+    }
+
+    #[test]
+    fn a_string_whose_search_doubles_at_each_level_is_masked() {
+        let nested = |levels: usize| {
+            (0..levels).fold("a".repeat(BASE64_MIN), |text, _| format!(r#"{{"a":"Secret","b":"{}"}}"#, encode(&text)))
+        };
+        assert!(!is_embedded_in(&nested(3)));
+        assert!(is_embedded_in(&nested(14)));
     }
 }
