@@ -345,3 +345,51 @@ async fn an_address_leaves_a_node_that_is_cut_off_and_one_with_a_stale_cache() {
     current.edit_status("n1", |it: &mut Node| it.set_status(node(1, "Unknown").status().clone()));
     lab.expect_owner(1).await;
 }
+
+impl Lab {
+    /// Assigns [`WEB`]. One of the two nodes reads a copy of the cluster, which is returned and misses all later changes.
+    async fn assign_with_stale_node(&mut self, stale: usize) -> Cluster {
+        let current = std::mem::replace(&mut self.cluster, Cluster::new());
+        (1..=2).for_each(|number| _ = self.cluster.create(node(number, "True")));
+        self.assign("web", WEB);
+        let machine = &mut self.nodes[stale];
+        machine.stop();
+        machine.start(&self.cluster);
+        eventually("it watches", async || machine.namespace.shell("nft list tables").contains(TABLE)).await;
+        let copy = std::mem::replace(&mut self.cluster, current);
+        self.assign("web", WEB);
+        let other = &self.nodes[1 - stale].namespace;
+        eventually("the other watches", async || other.shell("nft list tables").contains(TABLE)).await;
+        self.expect_owner(0).await;
+        copy
+    }
+}
+
+#[tokio::test]
+async fn a_stale_node_leaves_the_address_of_a_deleted_service_alone_unless_its_apiserver_confirms_it() {
+    fairlead_nft::skip_without_root!();
+    for stale in [0, 1] {
+        let mut lab = Lab::start(2);
+        let copy = lab.assign_with_stale_node(stale).await;
+        copy.respond("GET services/web", Some(parse::<Service>("metadata: {name: web}").into_object()));
+        lab.cluster.delete::<Service>("web");
+        let is_free = || lab.nodes.iter().all(|node| node.held().is_empty());
+        eventually("the address is released", async || is_free()).await;
+        for _ in 0..20 {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            assert!(is_free(), "node {stale} is stale");
+        }
+        // As if the nodes belonged to different clusters.
+        copy.respond("GET services/web", None);
+        eventually("it is taken", async || lab.nodes[stale].addresses() == [WEB]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_stale_holder_gives_way_when_its_node_is_deleted() {
+    fairlead_nft::skip_without_root!();
+    let mut lab = Lab::start(2);
+    let _copy = lab.assign_with_stale_node(0).await;
+    lab.cluster.delete::<Node>("n1");
+    lab.expect_owner(1).await;
+}

@@ -4,13 +4,14 @@
 //! of the pool. So neither a Service's spec nor its status can make a node claim another address.
 
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::pin::pin;
 use std::time::Duration;
 
 use fairlead_client::cache::Key;
 use fairlead_client::controller::Context;
 use fairlead_client::rest::Selection;
-use fairlead_client::typed::{Changes, Delta, Informer};
+use fairlead_client::typed::{Api, Cached, Changes, Delta, Informer};
 use fairlead_cni::netlink::Netlink;
 use fairlead_cni::{During as _, Result};
 use fairlead_nft::{Table, delete_table};
@@ -44,6 +45,8 @@ struct Announcer<'a> {
     services: Informer<Service>,
     slices: Informer<EndpointSlice>,
     nodes: Informer<Node>,
+    /// The resource version of the last change of a Node. If that was a deletion, no cached Node has it.
+    last_node_change: u64,
     guard: Table,
     /// Whether the kernel may have the table, also from an earlier process. A node that watches no address has none.
     may_have_guard: bool,
@@ -62,6 +65,7 @@ pub async fn run(node: &str, context: &Context, report: impl Fn(Vec<String>)) {
         services: context.informer(),
         slices: context.informer(),
         nodes: context.informer(),
+        last_node_change: 0,
         guard: Table::new(TABLE),
         may_have_guard: true,
         holder: Holder::default(),
@@ -88,16 +92,21 @@ pub async fn run(node: &str, context: &Context, report: impl Fn(Vec<String>)) {
         let service = service_of(slice).and_then(|key| lister.get(&key));
         service.is_some_and(|service| service.spec().external_traffic_policy() == "Local")
     };
+    let api = Api::<Service>::new(context.client());
     loop {
         let problems = announcer.pass().await.unwrap_or_else(|error| vec![error.0]);
         report(problems.into_iter().chain(failure).collect());
+        let (withdrawn, mut confirmed, mut last_node_change) = (announcer.withdrawn(), Vec::new(), None);
+        let mut note = |delta: &Delta<Node>| last_node_change = Some(version(delta.object().resource_version()));
         let due = async {
             tokio::select! {
                 () = sleep(CHECK_INTERVAL) => {}
+                () = confirm(&api, &withdrawn, &mut confirmed) => {}
                 () = next_that(&mut claims, |_| true) => {}
                 () = next_that(&mut services, |delta| delta.states().any(|service| is_load_balancer(service))) => {}
                 () = next_that(&mut slices, |delta| delta.states().any(|slice| is_local(slice))) => {}
                 () = next_that(&mut nodes, |delta| {
+                    note(delta);
                     !matches!(delta, Delta::Updated { old, new } if Member::of(old) == Member::of(new))
                 }) => {}
             }
@@ -105,14 +114,29 @@ pub async fn run(node: &str, context: &Context, report: impl Fn(Vec<String>)) {
             sleep(PAUSE).await;
         };
         failure = announcer.tick_until(due).await;
-        skip_waiting(&mut claims);
-        skip_waiting(&mut services);
-        skip_waiting(&mut slices);
-        skip_waiting(&mut nodes);
+        skip_waiting(&mut claims, |_| {});
+        skip_waiting(&mut services, |_| {});
+        skip_waiting(&mut slices, |_| {});
+        skip_waiting(&mut nodes, note);
+        announcer.last_node_change = last_node_change.unwrap_or(announcer.last_node_change);
+        for address in confirmed {
+            announcer.holder.confirm(address);
+        }
     }
 }
 
-async fn next_that<K: Kind>(changes: &mut Changes<K>, matters: impl Fn(&Delta<K>) -> bool) {
+/// Collects the addresses whose cached Service is also the apiserver's. It returns only if there are some.
+async fn confirm(api: &Api<Service>, withdrawn: &[(Ipv4Addr, Cached<Service>)], confirmed: &mut Vec<Ipv4Addr>) {
+    for (address, cached) in withdrawn {
+        let live = api.within(cached.namespace()).get(cached.name()).await.ok().flatten();
+        confirmed.extend(live.filter(|live| live.resource_version() == cached.resource_version()).map(|_| *address));
+    }
+    if confirmed.is_empty() {
+        std::future::pending::<()>().await;
+    }
+}
+
+async fn next_that<K: Kind>(changes: &mut Changes<K>, mut matters: impl FnMut(&Delta<K>) -> bool) {
     while let Some(delta) = changes.next().await {
         if matters(&delta) {
             return;
@@ -121,8 +145,10 @@ async fn next_that<K: Kind>(changes: &mut Changes<K>, matters: impl Fn(&Delta<K>
     std::future::pending().await
 }
 
-fn skip_waiting<K: Kind>(changes: &mut Changes<K>) {
-    while changes.next().now_or_never().flatten().is_some() {}
+fn skip_waiting<K: Kind>(changes: &mut Changes<K>, mut note: impl FnMut(&Delta<K>)) {
+    while let Some(delta) = changes.next().now_or_never().flatten() {
+        note(&delta);
+    }
 }
 
 impl Announcer<'_> {
@@ -149,12 +175,24 @@ impl Announcer<'_> {
         self.holder.watch(&netlink, &addresses, &held).await
     }
 
+    fn load_balancer(&self, claim: &IPAddress) -> Option<Cached<Service>> {
+        let parent = claim.spec().parent_ref()?;
+        self.services.lister().named(parent.namespace(), parent.name()).filter(|service| is_load_balancer(service))
+    }
+
+    /// The addresses that another node has withdrawn, each with the Service that the caches still have for it.
+    fn withdrawn(&self) -> Vec<(Ipv4Addr, Cached<Service>)> {
+        let with_service = |address: Ipv4Addr| {
+            let claim = self.claims.lister().named("", &address.to_string())?;
+            Some((address, self.load_balancer(&claim)?))
+        };
+        self.holder.withdrawn().filter_map(with_service).collect()
+    }
+
     fn balancers(&self) -> Vec<Balancer> {
         let balancer = |claim: &IPAddress| {
-            let parent = claim.spec().parent_ref()?;
-            let key = Key::new(parent.namespace(), parent.name());
-            let service = self.services.lister().get(&key).filter(|service| is_load_balancer(service))?;
-            let slices = slices_of(&self.slices.lister(), &key);
+            let service = self.load_balancer(claim)?;
+            let slices = slices_of(&self.slices.lister(), &Key::of(&service));
             Balancer::new(claim.name().parse().ok()?, &service, &slices)
         };
         self.claims.lister().list().iter().filter_map(|claim| balancer(claim)).collect()
@@ -165,17 +203,17 @@ impl Announcer<'_> {
         &self,
         netlink: &Netlink,
         addresses: &'a Addresses,
+        balancers: Vec<Balancer>,
         problems: &mut Vec<String>,
     ) -> Result<Vec<(Balancer, &'a Attachment, Standing)>> {
-        let near =
-            self.balancers().into_iter().filter_map(|each| addresses.subnet_of(each.address).map(|at| (each, at)));
+        let near = balancers.into_iter().filter_map(|each| addresses.subnet_of(each.address).map(|at| (each, at)));
         let near: Vec<_> = near.collect();
         if near.is_empty() {
             return Ok(Vec::new());
         }
         let all = self.nodes.lister().list();
         let members: Vec<_> = all.iter().map(|node| Member::of(node)).collect();
-        let nodes = all.iter().map(|node| version(node.resource_version())).max().unwrap_or(0);
+        let nodes = all.iter().map(|node| version(node.resource_version())).fold(self.last_node_change, u64::max);
         let ranked = near.into_iter().filter_map(|(balancer, at)| {
             let (rank, score) = balancer.rank(self.node, at.address, &members)?;
             let standing = Standing { rank, priority: Priority { nodes, service: balancer.version, score } };
@@ -204,10 +242,12 @@ impl Announcer<'_> {
     async fn pass(&mut self) -> Result<Vec<String>> {
         let (netlink, mut problems) = (Netlink::connect()?, Vec::new());
         let addresses = Addresses::read(&netlink).await?;
-        let watched = self.watched(&netlink, &addresses, &mut problems).await?;
+        let balancers = self.balancers();
+        let open: BTreeSet<_> = balancers.iter().filter(|each| each.is_open()).map(|each| each.address).collect();
+        let watched = self.watched(&netlink, &addresses, balancers, &mut problems).await?;
         let wanted: BTreeSet<_> = watched.iter().map(|(balancer, ..)| balancer.address).collect();
         // An address is guarded for as long as it is watched. Without the guard none is taken or renewed.
-        self.holder.retain(&netlink, &addresses, &wanted).await?;
+        self.holder.retain(&netlink, &addresses, &wanted, &open).await?;
         if !wanted.is_empty() {
             self.may_have_guard = true;
             self.guard.verify().await;

@@ -27,10 +27,12 @@ pub(crate) fn encode(sender: HardwareAddress, address: Ipv4Addr, message: Messag
     let mut frame =
         [&[0xff; 6][..], &sender, &HEADER, &REQUEST, &sender, &source.octets(), &[0; 6], &address.octets()].concat();
     let (kind, priority) = match message {
-        Message::Probe | Message::Announcement => return frame,
+        Message::Announcement => return frame,
+        Message::Probe => (0, Priority::default()),
         Message::Request(priority) => (1, priority),
         Message::Holding(priority) => (2, priority),
         Message::Released => (3, Priority::default()),
+        Message::Withdrawn(service) => (4, Priority { service, ..Priority::default() }),
     };
     frame.extend(MAGIC.into_iter().chain([kind]));
     frame.extend([priority.nodes, priority.service, priority.score].into_iter().flat_map(u64::to_be_bytes));
@@ -43,7 +45,7 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     Some(*first)
 }
 
-/// The sender of a frame, the address that it is about, and its meaning. `None` for a plain probe, and for what is not ARP.
+/// The sender of a frame, the address that it is about, and its meaning. `None` for another program's probe, and for what is not ARP.
 pub(crate) fn decode(frame: &[u8]) -> Option<(HardwareAddress, Ipv4Addr, Message)> {
     let rest = &mut frame.get(12..)?.strip_prefix(&HEADER)?.get(REQUEST.len()..)?;
     let (sender, source) = (take(rest)?, Ipv4Addr::from(take::<4>(rest)?));
@@ -55,9 +57,11 @@ pub(crate) fn decode(frame: &[u8]) -> Option<(HardwareAddress, Ipv4Addr, Message
     let mut number = || take(rest).map(u64::from_be_bytes);
     let priority = Priority { nodes: number()?, service: number()?, score: number()? };
     let message = match kind {
+        0 => Message::Probe,
         1 => Message::Request(priority),
         2 => Message::Holding(priority),
         3 => Message::Released,
+        4 => Message::Withdrawn(priority.service),
         _ => return None,
     };
     Some((sender, target, message))

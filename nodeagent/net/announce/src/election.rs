@@ -6,6 +6,8 @@
 //! - The first in rank requests the address with each probe. A holder with a lower [`Priority`] releases it.
 //! - The next ones probe when the holder falls silent, and stand in for it, the later in rank the later.
 //! - The holder probes too. Of two holders the lower releases the address, and so does one whose rival gives no priority.
+//! - A node that has seen fewer changes of the Nodes than the holder has its turn after all others.
+//! - When a Service is closed, its watchers withdraw the address. A node whose cache still has that Service then stays out.
 //!
 //! Probes are counted and not timed, so a pause of this process moves nothing.
 
@@ -48,6 +50,8 @@ pub(crate) enum Message {
     Request(Priority),
     Holding(Priority),
     Released,
+    /// No node may hold the address for the Service of this [`Priority::service`], or of an earlier one.
+    Withdrawn(u64),
     /// An ARP packet in the address's name. It is sent as gratuitous ARP.
     Announcement,
 }
@@ -89,8 +93,12 @@ struct Conflict {
 pub(crate) struct Election {
     holding: Option<Holding>,
     waiting: Waiting,
-    /// Whether another holder was ever heard. On a link that passes no ARP between the nodes, none may stand in.
+    /// Whether another node was ever heard. On a link that passes no ARP between the nodes, none may stand in.
     has_heard: bool,
+    /// The [`Priority::nodes`] that another holder gave last.
+    holders_nodes: u64,
+    /// The highest version in a [`Message::Withdrawn`].
+    withdrawn: Option<u64>,
 }
 
 impl Election {
@@ -102,6 +110,16 @@ impl Election {
     /// Whether the address is this node's turn, and a machine that takes no part in the election keeps it.
     pub(crate) fn is_blocked(&self) -> bool {
         self.waiting.ignored > IGNORED_MAX
+    }
+
+    /// Whether this node stays out, because its cache has a Service that another node has seen closed.
+    pub(crate) fn is_withdrawn(&self, own: Standing) -> bool {
+        self.withdrawn.is_some_and(|version| own.priority.service <= version)
+    }
+
+    /// An apiserver has confirmed the cached Service. So the withdrawal was not about it, as that of another cluster is not.
+    pub(crate) fn confirm(&mut self) {
+        self.withdrawn = None;
     }
 
     /// Follows the kernel, where an address outlives the agent, expires, or is removed by another program.
@@ -120,7 +138,12 @@ impl Election {
     /// Takes a message of another machine.
     pub(crate) fn hear(&mut self, message: Message, own: Standing) {
         let is_from_holder = matches!(message, Message::Holding(_) | Message::Announcement);
-        self.has_heard |= is_from_holder;
+        self.has_heard = true;
+        match message {
+            Message::Holding(other) => self.holders_nodes = other.nodes,
+            Message::Withdrawn(version) => self.withdrawn = self.withdrawn.max(Some(version)),
+            _ => {}
+        }
         let Some(holding) = &mut self.holding else {
             let is_ignored = message == Message::Announcement && own.rank == 0;
             let ignored = if is_ignored { self.waiting.ignored.saturating_add(1) } else { 0 };
@@ -146,7 +169,11 @@ impl Election {
 
     /// Pass on all that was heard before. Afterwards, make the kernel follow [`Election::is_holding`] and send the message.
     pub(crate) fn tick(&mut self, own: Standing) -> Option<Message> {
-        if self.holding.is_none() && !self.has_waited_enough(own.rank) {
+        if self.is_withdrawn(own) {
+            self.waiting = Waiting::default();
+            return self.holding.take().map(|_| Message::Released);
+        }
+        if self.holding.is_none() && !self.has_waited_enough(self.turn(own)) {
             return self.probe(own);
         }
         let taken = Holding { is_stand_in: true, announcements: ANNOUNCEMENTS, ..Holding::default() };
@@ -167,6 +194,7 @@ impl Election {
             // Clients may have learned the rival's hardware address.
             (holding.conflict, holding.announcements, holding.ticks) = (None, ANNOUNCEMENTS, 0);
         }
+        self.holders_nodes = 0;
         holding.ticks = (holding.ticks + 1) % HEARTBEAT_TICKS;
         match holding.ticks {
             1 => Some(Message::Holding(own.priority)),
@@ -179,23 +207,29 @@ impl Election {
         }
     }
 
-    fn has_waited_enough(&self, rank: usize) -> bool {
-        let is_free = rank == 0 && self.waiting.quiet.is_none();
-        self.waiting.missed >= if is_free { MISSES_IF_FREE } else { MISSES + MISSES_PER_RANK * rank as u32 }
+    /// The rank, unless this node's cache is behind. It would forward to old endpoints, and may itself be no longer ready.
+    fn turn(&self, own: Standing) -> usize {
+        if own.priority.nodes < self.holders_nodes { own.rank + WATCHERS } else { own.rank }
+    }
+
+    fn has_waited_enough(&self, turn: usize) -> bool {
+        let is_free = turn == 0 && self.waiting.quiet.is_none();
+        self.waiting.missed >= if is_free { MISSES_IF_FREE } else { MISSES + MISSES_PER_RANK * turn as u32 }
     }
 
     fn probe(&mut self, own: Standing) -> Option<Message> {
+        let is_first = self.turn(own) == 0;
         let Waiting { quiet, missed, .. } = &mut self.waiting;
         *quiet = quiet.map(|ticks| ticks.saturating_add(1));
-        if own.rank >= WATCHERS || quiet.is_some_and(|ticks| ticks <= QUIET_TICKS[usize::from(own.rank > 0)]) {
+        if own.rank >= WATCHERS || quiet.is_some_and(|ticks| ticks <= QUIET_TICKS[usize::from(!is_first)]) {
             return None;
         }
-        if own.rank == 0 || self.has_heard {
+        if is_first || self.has_heard {
             *missed += 1;
         } else {
-            // It only looks for a holder, at the pace of heartbeats.
+            // It only looks for another node, at the pace of heartbeats.
             *quiet = Some(0);
         }
-        Some(if own.rank == 0 { Message::Request(own.priority) } else { Message::Probe })
+        Some(if is_first { Message::Request(own.priority) } else { Message::Probe })
     }
 }

@@ -233,6 +233,54 @@ fn an_address_follows_the_ranking_in_two_seconds_whichever_cache_learns_it_first
 }
 
 #[test]
+fn a_node_with_a_stale_cache_stands_in_only_after_the_others() {
+    // The stale node has not learned that it is no longer ready. In its own ranking it is the second, or even the first.
+    for (seed, stale_rank) in (0..SEEDS).zip([0, 1].into_iter().cycle()) {
+        let mut link = Link::new(seed, &[Agent::Running; 3]);
+        (link.nodes[0].version, link.nodes[2].version) = (2, 2);
+        link.nodes[1].rank = Some(stale_rank);
+        link.run(3 * SECOND);
+        link.nodes[0].agent = Agent::Dead;
+        assert_eq!(link.run(4 * SECOND), 1, "seed {seed}");
+        link.expect(2, seed);
+        link.nodes[2].agent = Agent::Dead;
+        link.run(5 * SECOND);
+        link.expect(1, seed);
+    }
+}
+
+#[test]
+fn a_withdrawal_stops_a_stale_holder_and_stale_watchers_until_their_service_is_newer() {
+    let standing = |rank, service| Standing { rank, priority: Priority { service, ..Priority::default() } };
+    let holds = |election: &mut Election, own| {
+        (0..10 * SECOND).for_each(|_| _ = election.tick(own));
+        election.is_holding()
+    };
+    for (rank, is_held) in [(0, true), (0, false), (1, false)] {
+        let (mut election, own) = (Election::default(), standing(rank, 7));
+        election.observe(is_held);
+        election.hear(Message::Withdrawn(7), own);
+        // The address may go to another Service meanwhile, whose holder dies.
+        election.hear(Message::Holding(Priority::default()), own);
+        assert!(!holds(&mut election, own), "rank {rank}");
+        assert!(holds(&mut election, standing(rank, 8)), "rank {rank}");
+    }
+}
+
+#[test]
+fn watchers_that_start_after_the_holders_death_stand_in() {
+    for seed in 0..SEEDS {
+        let mut link = Link::new(seed, &[Agent::Running; 3]);
+        link.nodes[0].agent = Agent::Dead;
+        for node in &mut link.nodes {
+            (node.election, node.inbox) = Default::default();
+        }
+        link.run(5 * SECOND);
+        assert_eq!(link.holders().len(), 1, "seed {seed}");
+    }
+}
+
+#[test]
 fn no_node_stands_in_on_a_link_that_passes_no_arp_between_nodes() {
     let mut link = Link::new(0, &[Agent::Running; 3]);
     for (at, node) in link.nodes.iter_mut().enumerate() {

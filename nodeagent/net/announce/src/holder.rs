@@ -11,16 +11,29 @@ use crate::arp::{HardwareAddress, Link};
 use crate::election::{Election, Message, Standing};
 use crate::kernel::{self, Addresses, Attachment, RENEW_BELOW_SECONDS};
 
+/// In how many ticks a withdrawal is sent, because a frame can be lost.
+const WITHDRAWALS: u32 = 10;
+
 #[derive(Debug)]
 struct Watched {
     interface: u32,
     standing: Standing,
+    /// The highest version that the Service has had in a standing. That falls when a slice is deleted.
+    version: u64,
     election: Election,
+}
+
+#[derive(Debug)]
+struct Withdrawal {
+    interface: u32,
+    version: u64,
+    remaining: u32,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Holder {
     watched: BTreeMap<Ipv4Addr, Watched>,
+    withdrawals: BTreeMap<Ipv4Addr, Withdrawal>,
     /// By the interface's index. One that is not Ethernet has none, and there the first in rank hears no other holder.
     links: BTreeMap<u32, Link>,
     hardware: BTreeMap<u32, HardwareAddress>,
@@ -28,7 +41,17 @@ pub(crate) struct Holder {
 
 impl Holder {
     pub(crate) fn is_idle(&self) -> bool {
-        self.watched.is_empty()
+        self.watched.is_empty() && self.withdrawals.is_empty()
+    }
+
+    /// The addresses that this node would hold or watch, if another had not withdrawn them.
+    pub(crate) fn withdrawn(&self) -> impl Iterator<Item = Ipv4Addr> {
+        self.watched.iter().filter(|(_, it)| it.election.is_withdrawn(it.standing)).map(|(address, _)| *address)
+    }
+
+    /// Ignores the withdrawals of an address so far.
+    pub(crate) fn confirm(&mut self, address: Ipv4Addr) {
+        self.watched.entry(address).and_modify(|watched| watched.election.confirm());
     }
 
     /// Ends all elections, and leaves the kernel as it is.
@@ -36,20 +59,38 @@ impl Holder {
         *self = Holder::default();
     }
 
-    /// Ends the elections of the addresses that are not wanted, and releases those.
+    /// Ends the elections of the addresses that are not wanted, and releases those. It withdraws them unless they are `open`,
+    /// which means that another node may hold them.
     pub(crate) async fn retain(
         &mut self,
         netlink: &Netlink,
         kernel: &Addresses,
         wanted: &BTreeSet<Ipv4Addr>,
+        open: &BTreeSet<Ipv4Addr>,
     ) -> Result<()> {
+        for (address, &Watched { interface, version, .. }) in self.watched.iter().filter(|it| !open.contains(it.0)) {
+            self.withdrawals.insert(*address, Withdrawal { interface, version, remaining: WITHDRAWALS });
+        }
+        self.send_withdrawals();
         for address in kernel.held.keys().filter(|address| !wanted.contains(address)) {
             release(netlink, *address).await?;
             self.send(*address, Message::Released);
         }
         self.watched.retain(|address, _| wanted.contains(address));
-        self.links.retain(|index, _| self.watched.values().any(|watched| watched.interface == *index));
+        let used = self.watched.values().map(|it| it.interface).chain(self.withdrawals.values().map(|it| it.interface));
+        let used: BTreeSet<_> = used.collect();
+        self.links.retain(|index, _| used.contains(index));
         Ok(())
+    }
+
+    fn send_withdrawals(&mut self) {
+        self.withdrawals.retain(|address, Withdrawal { interface, version, remaining }| {
+            if let Some((link, sender)) = self.links.get(interface).zip(self.hardware.get(interface)) {
+                drop(link.send(*sender, *address, Message::Withdrawn(*version)));
+            }
+            *remaining -= 1;
+            *remaining > 0
+        });
     }
 
     /// Starts or updates elections, and renews the addresses that are held. Returns the problems of single addresses.
@@ -70,7 +111,9 @@ impl Holder {
                     Err(error) => problems.push(error.0),
                 }
             }
-            let mut election = self.watched.remove(&address).map(|watched| watched.election).unwrap_or_default();
+            let (mut election, version) =
+                self.watched.remove(&address).map(|watched| (watched.election, watched.version)).unwrap_or_default();
+            let version = version.max(standing.priority.service);
             election.observe(kernel.held.contains_key(&address));
             if election.is_blocked() {
                 problems.push(format!(
@@ -79,7 +122,7 @@ impl Holder {
             }
             let obstacle = at.obstacle().filter(|_| election.is_holding() || standing.rank == 0);
             problems.extend(obstacle.map(|path| format!("ARP for load balancers needs 0 in {path}")));
-            self.watched.insert(address, Watched { interface: at.index, standing, election });
+            self.watched.insert(address, Watched { interface: at.index, standing, version, election });
             if kernel.held.get(&address).is_some_and(|seconds| *seconds < RENEW_BELOW_SECONDS) {
                 kernel::hold(netlink, address).await?;
             }
@@ -98,6 +141,7 @@ impl Holder {
 
     /// One tick of all elections. After a failure, [`Holder::watch`] makes them follow the kernel again.
     pub(crate) async fn tick(&mut self) -> Result<()> {
+        self.send_withdrawals();
         for (index, link) in &self.links {
             for (sender, address, message) in link.receive() {
                 // Another interface of this node may be on the same link, and answer too.

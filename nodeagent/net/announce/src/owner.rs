@@ -90,6 +90,11 @@ impl Balancer {
         })
     }
 
+    /// Whether it leads to a pod. With the policy `Local` and no endpoints, no node may announce it.
+    pub(crate) fn is_open(&self) -> bool {
+        self.nodes.as_ref().is_none_or(|nodes| !nodes.is_empty())
+    }
+
     /// The position of `node` among those that may announce it, with its score. `None` if it may not. If no Node reports an
     /// address in `subnet`, all are taken to be attached to it.
     pub(crate) fn rank(&self, node: &str, subnet: Ipv4Net, members: &[Member]) -> Option<(usize, u64)> {
