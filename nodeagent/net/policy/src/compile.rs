@@ -217,7 +217,7 @@ impl<'a> Compiler<'a> {
         let compile = |(index, (peers, ports)): (usize, (List<'_, NetworkPolicyPeer>, _))| {
             let set = Name::hashed(text!("peers-", family), &format!("{} {direction:?} {index}", Key::of(policy)));
             let field = text!(family, direction.fields().1);
-            let sets = self.peers(policy, peers, family, &set, direction != Direction::ToProxy);
+            let sets = self.peers(policy, peers, family, &set, direction);
             let matches = sets.into_iter().map(|set| text!(field, set, " ")).collect();
             let mut rule = Rule { peers: matches, ..self.ports(policy, ports, direction, family) };
             if peers.iter().any(|peer| proxy::is_selected(peer, policy.namespace(), &self.caches.namespaces)) {
@@ -274,14 +274,15 @@ impl<'a> Compiler<'a> {
         peers: List<'_, NetworkPolicyPeer>,
         family: Family,
         set: &Name,
-        has_pods: bool,
+        direction: Direction,
     ) -> Vec<Text> {
         if peers.is_empty() {
             return vec![text!(if family == Family::V4 { "0.0.0.0/0" } else { "::/0" })];
         }
-        let mut blocks = Vec::new();
+        let (has_pods, mut blocks) = (direction != Direction::ToProxy, Vec::new());
+        let excepted = if has_pods { None } else { Some(proxy::link_local(family)) };
         for block in peers.iter().filter_map(NetworkPolicyPeer::ip_block) {
-            match block_ranges(block, family) {
+            match block_ranges(block, family, excepted) {
                 Ok(ranges) => blocks.extend(ranges),
                 Err(problem) => drop(self.out.problems.insert((Key::of(policy), problem))),
             }
@@ -371,12 +372,13 @@ fn port_range(first: i64, last: Option<i64>) -> Option<Range> {
     (first <= last).then_some((first.into(), last.into()))
 }
 
-fn block_ranges(block: &IPBlock, family: Family) -> Result<Vec<Range>, String> {
+fn block_ranges(block: &IPBlock, family: Family, excepted: Option<Range>) -> Result<Vec<Range>, String> {
     let parse = |cidr: &str| {
         let network =
             cidr.parse::<IpNet>().map_err(|_| format!("{cidr:?} is not a CIDR, so its ipBlock allows nothing"))?;
         Ok::<_, String>((Family::of(network.addr()) == family).then(|| ranges::of_network(network)))
     };
-    let holes = block.except().iter().map(parse).filter_map(Result::transpose).collect::<Result<_, _>>()?;
+    let holes = block.except().iter().map(parse).filter_map(Result::transpose);
+    let holes = holes.chain(excepted.map(Ok)).collect::<Result<_, _>>()?;
     Ok(parse(block.cidr())?.map(|whole| ranges::without(whole, holes)).unwrap_or_default())
 }

@@ -7,12 +7,14 @@
 use std::net::Ipv4Addr;
 
 use fairlead_client::typed::Lister;
-use fairlead_nft::{Name, Protocol, Text, text};
+use fairlead_nft::{Family, Name, Protocol, Text, text};
 use fairlead_services::{INGRESS_MARK, INGRESS_TTL};
 use fairlead_typed::core_v1::{Namespace, Node, Pod};
 use fairlead_typed::networking_v1::{NetworkPolicyPeer, NetworkPolicyPort};
 use fairlead_typed::{IntOrString, Kind as _, List};
 use ipnet::Ipv4Net;
+
+use crate::ranges::Range;
 
 const NAMESPACE: &str = "kube-system";
 const LABELS: [(&str, &str); 2] =
@@ -33,6 +35,15 @@ pub(crate) fn from_another_node() -> Text {
 /// Matches the packet with which this node's proxy accepts a connection.
 pub(crate) fn accepting() -> Text {
     text!("meta mark ", INGRESS_MARK, " tcp flags & (syn | ack) == syn | ack ")
+}
+
+/// The addresses at which no `ipBlock` allows the node's own proxy. It also listens on that of DNS, which is in the usual block
+/// for the internet, and which some policies allow with all ports.
+pub(crate) fn link_local(family: Family) -> Range {
+    match family {
+        Family::V4 => (0xa9fe_0000, 0xa9fe_ffff),
+        Family::V6 => (0xfe80 << 112, (0xfec0 << 112) - 1),
+    }
 }
 
 /// The addresses that a node sends from: its own, and in a tunnel the first of its pod CIDR.

@@ -122,6 +122,8 @@ async fn egress_rules_hold_for_the_nodes_own_proxy_and_for_no_other_port_of_the_
         ("{}".to_owned(), "xxxxxxx"),
         ("{to: [{podSelector: {}}]}, {ports: [{port: 80, protocol: UDP}, {port: http}]}".to_owned(), "-------"),
         ("{to: [{ipBlock: {cidr: 198.18.0.1/32}}], ports: [{port: 80}]}".to_owned(), "x------"),
+        ("{to: [{ipBlock: {cidr: 0.0.0.0/0, except: [198.18.0.0/15, 169.254.169.254/32]}}]}".to_owned(), "-------"),
+        ("{to: [{ipBlock: {cidr: 0.0.0.0/0}}]}".to_owned(), "x-xxxxx"),
         (format!("{{to: [{{{SYSTEM}}}]}}"), "xxxxxx-"),
         (format!("{{to: [{{{SYSTEM}}}], ports: [{{port: 53}}, {{port: 53, protocol: UDP}}]}}"), "-------"),
         (format!("{{to: [{{{SYSTEM}, {TRAEFIK}}}], ports: [{{port: 8000}}]}}"), "xx--x--"),
