@@ -57,6 +57,7 @@ impl Sandbox {
 impl Node {
     pub(crate) async fn set_pod_cidrs(&self, cidrs: &str) -> Result<()> {
         let mut ranges = Ranges::parse(cidrs).map_err(error)?;
+        ranges.skip(rand::random());
         // An earlier release has written no file, so the addresses of its pods are added.
         ranges.remember(self.sandboxes().iter().flat_map(|sandbox| sandbox.describe_network().addresses));
         ranges.remember(crate::address_history::read(&self.state_dir));

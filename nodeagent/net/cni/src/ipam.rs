@@ -19,6 +19,8 @@ pub struct Ranges {
     ranges: Vec<IpNet>,
     /// The addresses that were used, by when they were last seen in use, the earliest first.
     history: Vec<IpAddr>,
+    /// How many addresses are skipped in a range that has no history.
+    skipped: u32,
 }
 
 fn address_at(range: &IpNet, offset: u128) -> IpAddr {
@@ -54,7 +56,13 @@ impl Ranges {
         if ranges.len() > ranges.iter().map(IpNet::max_prefix_len).collect::<HashSet<_>>().len() {
             return Err(Error(format!("the pod CIDRs {cidrs:?} have more than one range of an address family")));
         }
-        Ok(Self { history: Vec::new(), ranges })
+        Ok(Self { history: Vec::new(), skipped: 0, ranges })
+    }
+
+    /// Begins a range without a history this many addresses after its first, counting round. Pass a random number: pods of
+    /// an earlier release or another machine may have used the range, and most likely its first addresses.
+    pub fn skip(&mut self, addresses: u32) {
+        self.skipped = addresses;
     }
 
     /// The ranges, in the order given.
@@ -83,7 +91,7 @@ impl Ranges {
             let end = (1u128 << (range.max_prefix_len() - range.prefix_len()).min(32)) - 1;
             let offsets = self.history.iter().filter_map(|address| offset_of(range, *address));
             let mut earlier = offsets.filter(|offset| (2..end).contains(offset));
-            let last = earlier.clone().next_back().unwrap_or(1);
+            let last = earlier.clone().next_back().unwrap_or(1 + u128::from(self.skipped) % (end - 2));
             let unused = (last + 1..end).chain(2..=last).find(|offset| !used.contains(&address_at(range, *offset)));
             let free = unused.or_else(|| earlier.find(|offset| !taken.contains(&address_at(range, *offset))));
             let free = free.ok_or_else(|| Error(format!("no IP addresses available in range {range}")))?;
@@ -127,6 +135,15 @@ mod tests {
             taken.insert(*expected);
         }
         assert!(lasting.contains(&next(&mut after, &taken)));
+    }
+
+    #[test]
+    fn only_a_range_without_a_history_begins_elsewhere() {
+        let mut ranges = Ranges::parse("10.1.2.0/29,fd00::/64").unwrap();
+        ranges.skip(9);
+        ranges.remember(["fd00::2".parse().unwrap()]);
+        let allocated = [(); 2].map(|()| ranges.allocate(&HashSet::new()).unwrap());
+        assert_eq!(format!("{allocated:?}"), "[[10.1.2.6, fd00::3], [10.1.2.2, fd00::4]]");
     }
 
     #[test]

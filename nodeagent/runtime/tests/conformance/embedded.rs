@@ -334,5 +334,7 @@ pub(crate) async fn addresses_are_not_reused_after_a_restart(f: Fixture) {
         addresses.push(runtime.sandbox_status(&sandbox).await.unwrap().network.unwrap().ip);
         runtime.remove_all().await.unwrap();
     }
-    assert_eq!(addresses, ["100.64.3.2", "100.64.3.3"]);
+    // The first is chosen at random, and the second follows it.
+    let first: u8 = addresses[0].strip_prefix("100.64.3.").unwrap().parse().unwrap();
+    assert_eq!(addresses[1], format!("100.64.3.{}", if first == 254 { 2 } else { first + 1 }));
 }
