@@ -102,7 +102,8 @@ impl Reachability {
         let nodes = context.informer::<Node>();
         let mut changes = nodes.changes(None);
         nodes.synced().await;
-        let mut targets = Targets { path: config.path, nodes: Vec::new(), servers: BTreeMap::new() };
+        let mut targets =
+            Targets { path: config.path, nodes: Vec::new(), servers: BTreeMap::new(), do_probes_pass: false };
         let (mut detector, mut reboots, mut failure) = (Detector::default(), Reboots::default(), None);
         loop {
             let mut have_nodes_changed = false;
@@ -153,7 +154,7 @@ impl Reachability {
         self.addresses.send_if_modified(|old| std::mem::replace(old, addresses) != *old);
         let names = |nodes: &[Member]| std::collections::BTreeSet::from_iter(nodes.iter().map(|it| it.name.clone()));
         let (new, old) = (names(&nodes), names(&self.nodes.send_replace(nodes)));
-        new.difference(&old).for_each(|node| tracing::warn!(node, "a node is unreachable; avoiding its endpoints"));
+        new.difference(&old).for_each(|node| tracing::warn!(node, "a node is unreachable"));
         old.difference(&new).for_each(|node| tracing::info!(node, "a node no longer counts as unreachable"));
     }
 
@@ -176,7 +177,7 @@ impl Reachability {
             }
             if index < DESCRIBED_MAX {
                 status.problems.entry("reachability".to_owned()).or_default().push(format!(
-                    "node {name} does not respond over the pods' network; check that it runs, and that firewalls pass {traffic}"
+                    "node {name} does not respond over the pods' network; check that it runs, and that firewalls pass {traffic} and ICMP echo"
                 ));
             }
         }

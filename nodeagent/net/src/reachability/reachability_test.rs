@@ -141,7 +141,8 @@ fn an_apiserver_and_an_address_that_two_nodes_report_are_judged_by_their_own_pro
     let mut renamed = member(3);
     renamed.address = member(4).address;
     let servers = BTreeMap::from([2, 9].map(|last| ([198, 18, 0, last].into(), 6443)));
-    let targets = Targets { path: Path::Tunnel, nodes: vec![member(2), renamed, member(4), member(5)], servers };
+    let nodes = vec![member(2), renamed, member(4), member(5)];
+    let mut targets = Targets { path: Path::Tunnel, nodes, servers, do_probes_pass: false };
     let mut detector = Detector::default();
     detector.watch(&targets.addresses(&detector));
     for _ in 0..12 {
@@ -153,6 +154,29 @@ fn an_apiserver_and_an_address_that_two_nodes_report_are_judged_by_their_own_pro
     assert_eq!(Vec::from_iter(nodes.iter().map(|node| &*node.name)), ["n2", "n3", "n5"]);
     assert_eq!(Vec::from_iter((0..10).filter(|last| avoided.contains([198, 18, 0, *last].into()))), [5, 9]);
     assert_eq!(Vec::from_iter((0..10).filter(|third| avoided.contains([10, 1, *third, 255].into()))), [2, 3, 5]);
+}
+
+#[test]
+fn nodes_are_reported_but_not_avoided_until_one_has_responded_to_a_probe() {
+    for path in [Path::Tunnel, Path::Routed] {
+        let servers = BTreeMap::from([(member(2).address, 6443)]);
+        let mut targets = Targets { path, nodes: Vec::from([2, 3, 4].map(member)), servers, do_probes_pass: false };
+        let mut detector = Detector::default();
+        detector.watch(&targets.addresses(&detector));
+        let mut last_node_is_avoided = |responding: &[Ipv4Addr]| {
+            for _ in 0..12 {
+                detector.tick();
+                responding.iter().for_each(|address| detector.responded(*address));
+            }
+            let (nodes, avoided) = targets.verdict(&detector);
+            assert!(nodes.iter().any(|node| node.name == "n4"), "{path:?}");
+            let avoided = Unreachable::from_iter(avoided);
+            [[10, 1, 4, 7], [198, 18, 0, 4]].map(|address| avoided.contains(address.into()))
+        };
+        assert_eq!(last_node_is_avoided(&[member(2).address]), [false; 2], "{path:?}");
+        assert_eq!(last_node_is_avoided(&[member(3).pods.network()]), [true; 2], "{path:?}");
+        assert_eq!(last_node_is_avoided(&[]), [true; 2], "{path:?}");
+    }
 }
 
 #[test]

@@ -26,6 +26,8 @@ pub(super) struct Targets {
     pub(super) nodes: Vec<Member>,
     /// The apiservers' addresses and ports. They are reached outside the pods' path, and need not be nodes.
     pub(super) servers: BTreeMap<Ipv4Addr, u16>,
+    /// Whether any node has ever responded. Until then a firewall may drop only the probes, so no node is avoided.
+    pub(super) do_probes_pass: bool,
 }
 
 impl Targets {
@@ -45,15 +47,19 @@ impl Targets {
     }
 
     /// The unreachable nodes, and all addresses to avoid.
-    pub(super) fn verdict(&self, detector: &Detector) -> (Vec<Member>, Vec<RangeInclusive<Ipv4Addr>>) {
+    pub(super) fn verdict(&mut self, detector: &Detector) -> (Vec<Member>, Vec<RangeInclusive<Ipv4Addr>>) {
+        // An apiserver responds on its own port, which every firewall passes.
+        let proves = |address| detector.has_responded(address) && !self.servers.contains_key(&address);
+        self.do_probes_pass |= self.nodes.iter().any(|node| proves(self.deciding(node, detector)));
         let (lost, reached): (Vec<&Member>, Vec<_>) =
             self.nodes.iter().partition(|node| detector.is_unreachable(self.deciding(node, detector)));
         // A machine that was renamed has two Nodes with one address.
         let alive: BTreeSet<_> = reached.iter().map(|node| node.address).collect();
-        let hosts = lost.iter().map(|node| node.address);
+        let dead = lost.iter().filter(|_| self.do_probes_pass);
+        let hosts = dead.clone().map(|node| node.address);
         let hosts = hosts.filter(|address| !alive.contains(address) && !self.servers.contains_key(address));
         let servers = self.servers.keys().copied().filter(|address| detector.is_unreachable(*address));
-        let pods = lost.iter().filter(|_| self.path != Path::Foreign).map(|it| it.pods.network()..=it.pods.broadcast());
+        let pods = dead.filter(|_| self.path != Path::Foreign).map(|it| it.pods.network()..=it.pods.broadcast());
         let avoided = hosts.chain(servers).map(|address| address..=address).chain(pods).collect();
         (lost.into_iter().cloned().collect(), avoided)
     }
