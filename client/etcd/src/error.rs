@@ -8,6 +8,7 @@
 use tonic::{Code, ConnectError, Status};
 
 use super::login::STALE_TOKEN;
+use super::wrong_url;
 
 /// A cause of any type.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -26,7 +27,7 @@ pub enum Error {
         source: BoxError,
     },
     /// A member answered no: nothing has changed.
-    #[error("{endpoint} refused: {message}")]
+    #[error("{endpoint} refused: {}", wrong_url::rejection(*.code, .message))]
     Refused {
         /// Who answered.
         endpoint: String,
@@ -169,7 +170,9 @@ impl Error {
         let (endpoint, code, message) =
             (endpoint.to_owned(), status.code(), cause.unwrap_or_else(|| status.message().to_owned()));
         match (fate, effect) {
-            (Fate::NotSent, _) => Error::Unreachable { endpoint, source: message.into() },
+            (Fate::NotSent, _) => {
+                Error::Unreachable { endpoint, source: wrong_url::connection_failure(message).into() }
+            }
             (Fate::Refused, _) => Error::Refused { endpoint, code, message },
             (Fate::Unknown, Effect::Write | Effect::Repeatable) => Error::OutcomeUnknown { endpoint, code, message },
             (Fate::Unknown, Effect::Read) => Error::Unanswered { endpoint, code, message },

@@ -50,6 +50,7 @@ mod tls;
 mod trace_context;
 mod transfer;
 mod watch;
+mod wrong_url;
 
 use std::future::Future;
 use std::sync::Arc;
