@@ -12,6 +12,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::time::Instant;
 
+use crate::external::progress::Rejections;
 use crate::history::{
     Event, Fault, FaultStep, Header, Invoke, Member, MemberStep, Outcome, Phase, Request, Return, Watch, WatchStep,
     WriteError, Writer,
@@ -29,6 +30,7 @@ pub struct Recorder {
     succeeded: AtomicU64,
     failed: AtomicU64,
     unknown: AtomicU64,
+    pub(crate) rejections: Rejections,
     /// The writes invoked since [`Recorder::await_write`], until one of them succeeds.
     awaited: Mutex<Option<HashSet<u64>>>,
 }
@@ -69,6 +71,7 @@ impl Recorder {
             succeeded: AtomicU64::new(0),
             failed: AtomicU64::new(0),
             unknown: AtomicU64::new(0),
+            rejections: Rejections::default(),
             awaited: Mutex::new(None),
         })
     }
@@ -118,6 +121,7 @@ impl Recorder {
             Outcome::Unknown(_) => &self.unknown,
         };
         counter.fetch_add(1, Ordering::Relaxed);
+        self.rejections.note(&outcome);
         if matches!(outcome, Outcome::Ok(_)) {
             self.awaited().take_if(|writes| writes.contains(&op));
         }

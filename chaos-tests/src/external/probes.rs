@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::gaps::Gaps;
-use super::{Probe, Subject};
+use super::{Probe, Subject, progress};
 use crate::history::Figures;
 
 /// The probes' part of the rate is one in this many requests.
@@ -133,8 +133,7 @@ impl Probes {
     async fn summarize(self: Arc<Self>) {
         loop {
             sleep(SUMMARY_EVERY).await;
-            let all = self.subject.counted();
-            self.subject.show(&format!("{} succeeded, {} failed, {} unknown", all.succeeded, all.failed, all.unknown));
+            self.subject.show(&progress::line(self.subject.rejected(), self.subject.counted()));
         }
     }
 

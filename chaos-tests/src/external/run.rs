@@ -120,6 +120,10 @@ impl Subject for Context {
         self.recorder.counted()
     }
 
+    fn rejected(&self) -> Counted {
+        self.recorder.rejections.counted()
+    }
+
     fn record_fault(&self, id: u64, step: FaultStep) {
         self.recorder.fault(id, step);
     }

@@ -51,6 +51,11 @@ pub trait Subject: Send + Sync {
     /// Sends one probe to the endpoint at an index, and returns whether it succeeded.
     async fn probe(&self, index: usize, kind: Probe) -> bool;
 
+    /// How many of the failed and of the unknown requests in [`Subject::counted`] a healthy system rejects too.
+    fn rejected(&self) -> Counted {
+        Counted::default()
+    }
+
     /// The member that has a role now. Followers take turns by round.
     async fn find(&self, _role: Role, _round: usize) -> Result<Target, String> {
         Err("only a store has members to be a `target`".to_owned())

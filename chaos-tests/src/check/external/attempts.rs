@@ -6,12 +6,11 @@ use std::time::Duration;
 
 use crate::check::evidence::{Evidence, Mark, Op, Run};
 use crate::external::Sample;
+use crate::external::progress::LEASE_EXPIRED;
 use crate::history::{Answer, CloseCause, Code, Outcome, Request, WatchStep};
 
 /// The messages with which the load and its client record a time-out.
 const TIMEOUTS: [&str; 2] = ["no answer in time", "timed out waiting for the response"];
-/// The lock and election services report an expired lease without a gRPC code of its own.
-const LEASE_EXPIRED: [&str; 3] = ["requested lease not found", "session is expired", "lost before its token"];
 
 /// A kind of request that the load sends. A kind comes after those that it depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
