@@ -53,7 +53,21 @@ pub(super) fn check(config: &Config, now: i64) -> Vec<Check> {
             Err(error) => unreadable(path, &error),
         });
     }
-    checks
+    without_repeats(checks)
+}
+
+/// One file may serve clients and peers, and be its own CA. Of equal findings, the worst stays.
+fn without_repeats(checks: Vec<Check>) -> Vec<Check> {
+    let mut unique: Vec<Check> = Vec::new();
+    for check in checks {
+        let is_same = |it: &Check| (it.name, &it.subject, &it.finding) == (check.name, &check.subject, &check.finding);
+        match unique.iter().position(is_same) {
+            Some(at) if unique[at].level < check.level => unique[at] = check,
+            Some(_) => {}
+            None => unique.push(check),
+        }
+    }
+    unique
 }
 
 fn serving<'a>(tls: &'a Tls, urls: &'a [Url]) -> Option<Use<'a>> {
@@ -174,9 +188,9 @@ mod tests {
             bad.map(|check| format!("{:?} {}", check.level, check.name)).collect::<Vec<_>>().join(", ")
         };
         assert_eq!(found(&good, &key, 10), "");
-        assert_eq!(found(&good, &key, 350), "Warn cert-expiry, Warn cert-expiry");
+        assert_eq!(found(&good, &key, 350), "Warn cert-expiry");
         for day in [0, 400] {
-            assert_eq!(found(&good, &key, day), "Fail cert-expiry, Fail cert-expiry");
+            assert_eq!(found(&good, &key, day), "Fail cert-expiry");
         }
         assert_eq!(found(&good, &other_key, 10), "Fail cert-key");
         assert_eq!(found(&key, &key, 10), "Fail cert-file");

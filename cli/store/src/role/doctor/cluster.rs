@@ -5,6 +5,7 @@ use fairlead_store::config::{Config, Url};
 use fairlead_store::fence;
 use futures::future::join_all;
 
+use super::release::{self, Release};
 use super::report::{Check, Level};
 use super::{archive, links, network, replicas, sampling};
 use crate::etcd_flags::Connection;
@@ -32,7 +33,11 @@ pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check
         format!("starting the other members; if their data is lost, `{} member recover`", program::name()),
     )
     .raise_if(all % 2 == 0, Level::Warn, "an odd number of voting members: one fewer tolerates as many failures");
-    let members = join_all(survey.members.iter().map(|each| check_member(each, connection, config))).await;
+    let releases = join_all(survey.members.iter().map(|each| Release::fetch(each, connection))).await;
+    let labelled: Vec<_> = survey.members.iter().map(|each| label(&each.member)).zip(&releases).collect();
+    let mixed = release::compare(survey.cluster_id, &labelled);
+    let members = survey.members.iter().zip(&releases);
+    let members = join_all(members.map(|(each, release)| check_member(each, release, connection, config))).await;
     let (links, replicas) = tokio::join!(links::check(&survey, connection), replicas::check(&survey, connection));
     let archive = archive::check(&survey, connection).await;
     let outsiders = survey.outsiders.iter().map(|(url, it)| {
@@ -40,12 +45,12 @@ pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check
         Check::new("cluster", url, finding)
             .raise(Level::Fail, "checking --endpoints; after a recovery, stopping the old cluster's members")
     });
-    let checks = std::iter::once(quorum).chain(outsiders).chain(members.into_iter().flatten());
+    let checks = std::iter::once(quorum).chain(mixed).chain(outsiders).chain(members.into_iter().flatten());
     checks.chain(links).chain(replicas).chain(archive).collect()
 }
 
-async fn check_member(each: &Surveyed, connection: &Connection, config: &Config) -> Vec<Check> {
-    let mut checks = vec![status(each)];
+async fn check_member(each: &Surveyed, release: &Release, connection: &Connection, config: &Config) -> Vec<Check> {
+    let mut checks = vec![status(each, release)];
     for url in each.member.peer_ur_ls.iter().filter_map(|url| Url::parse(url).ok()).filter(|url| !url.is_unix()) {
         let connected =
             tokio::time::timeout(connection.connect.timeout, resolve::connect(url.host(), url.port())).await;
@@ -67,7 +72,7 @@ async fn check_member(each: &Surveyed, connection: &Connection, config: &Config)
     checks
 }
 
-fn status(each: &Surveyed) -> Check {
+fn status(each: &Surveyed, release: &Release) -> Check {
     let subject = label(&each.member);
     let status = match &each.status {
         Ok((_, status)) => status,
@@ -84,7 +89,7 @@ fn status(each: &Surveyed) -> Check {
         leader if leader == each.member.id => "leader",
         _ => "follower",
     };
-    let facts = format!("{role}, version {}, {} MiB", status.version, status.db_size >> 20);
+    let facts = format!("{role}, {}, {} MiB", release.describe(&status.version), status.db_size >> 20);
     let is_nearly_full = status.db_size_quota > 0 && status.db_size > status.db_size_quota / 5 * 4;
     let (fenced, errors): (Vec<_>, Vec<_>) = status.errors.iter().cloned().partition(|it| it == fence::MESSAGE);
     let is_fenced = !fenced.is_empty();

@@ -10,6 +10,7 @@ mod data;
 mod links;
 mod machine;
 mod network;
+mod release;
 mod replicas;
 mod report;
 pub(super) mod sampling;

@@ -53,11 +53,21 @@ pub(crate) async fn send(
     request: http::request::Builder,
     connection: &Connection,
 ) -> anyhow::Result<(http::StatusCode, Vec<u8>)> {
+    send_limited(url, request, BODY_BYTES_MAX, connection).await
+}
+
+/// Like [`send`], for a response whose body has up to `bytes_max` bytes.
+pub(super) async fn send_limited(
+    url: &Url,
+    request: http::request::Builder,
+    bytes_max: usize,
+    connection: &Connection,
+) -> anyhow::Result<(http::StatusCode, Vec<u8>)> {
     let fetch = async {
         let (mut sender, driver) = client::http1(connect(url, connection).await?.0).await?;
         let _driver = AbortOnDropHandle::new(fairlead_task::spawn(driver));
         let response = sender.send_request(request.header("host", url.address()).body(Body::empty())?).await?;
-        let (status, body) = (response.status(), Limited::new(response.into_body(), BODY_BYTES_MAX));
+        let (status, body) = (response.status(), Limited::new(response.into_body(), bytes_max));
         Ok((status, body.collect().await.map_err(anyhow::Error::from_boxed)?.to_bytes().into()))
     };
     tokio::time::timeout(connection.connect.timeout + connection.request_timeout, fetch)

@@ -78,12 +78,15 @@ async fn a_running_cluster_with_mutual_tls_passes_from_inside_and_outside() {
         ("hash", 2),
         ("port", 4),
         ("clock", 3),
-        ("cert-key", 2),
-        ("cert-chain", 2),
+        ("cert-key", 1),
+        ("cert-chain", 1),
         ("cert-name", 2),
+        ("release", 0),
     ] {
         assert_eq!(levels(name), vec!["ok"; count], "{name}");
     }
+    let text = finish(&mut fairlead(&nodes[0], &format!("doctor {access}"))).await.stdout;
+    assert_eq!(text.matches(&format!(", Fairlead {}, ", env!("CARGO_PKG_VERSION"))).count(), 2, "{text}");
 }
 
 #[tokio::test]
@@ -99,5 +102,7 @@ async fn a_member_of_etcd_that_is_down_fails_the_verdict() {
         (status, members, levels("clock")),
         (Some(1), ["fail", "ok", "ok"].map(String::from).to_vec(), vec!["ok".into(); 2])
     );
+    let text = finish(&mut fairlead(&nodes[0], &format!("doctor {endpoints}"))).await.stdout;
+    assert!(text.matches(", etcd 3.").count() == 2 && !text.contains("Fairlead"), "{text}");
     assert_eq!(doctor(&nodes[0], &format!("--endpoints={}", unused_url())).await.1("cluster"), ["fail"]);
 }
