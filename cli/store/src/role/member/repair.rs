@@ -33,7 +33,7 @@ pub(crate) struct Args {
     /// The member's --wal-dir, if it has one.
     #[arg(long, value_name = "DIR")]
     wal_dir: Option<PathBuf>,
-    /// The member's name. Needed only if its IDENTITY file is lost.
+    /// The member's name. Needed only if its disk or its IDENTITY file is lost.
     #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     name: Option<String>,
     /// The member's peer URLs. Needed only if neither the cluster nor the directory lists it.
@@ -124,10 +124,15 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         (journal, survey(&connection).await?)
     } else {
         let stopped = stopped.as_ref().context("the member is running")?;
-        if !check_damage(stopped, &location, args.force)? && !args.rejoin {
+        if !check_damage(stopped, &location, args.force)? && !args.rejoin && !is_blank(stopped) {
             eprintln!("no damage found: nothing to do. To replace the member anyway, add --force.");
             return Ok(());
         }
+        ensure!(
+            !is_blank(stopped) || args.name.is_some() || args.force || args.rejoin,
+            "nothing was changed: this member has never received data. If it was started on an empty disk in place of a \
+             lost one, add --name; otherwise start it"
+        );
         let Some(cluster) = find_peers(stopped, &mut connection).await? else {
             ensure!(!args.rejoin, "nothing was changed: this member knows no peer to rejoin; set --endpoints");
             return salvage::run(stopped, &location, &args.salvage);
@@ -142,6 +147,11 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         (journal, cluster)
     };
     replace_member(args, &location, stopped, &journal, (connection, cluster)).await
+}
+
+/// Whether the directory is intact but has no data, as after a start on an empty disk.
+fn is_blank(stopped: &Stopped) -> bool {
+    stopped.report.problems.is_empty() && stopped.position().is_some_and(|it| !it.has_data())
 }
 
 /// Prints the damage, and returns whether there is anything to do.
@@ -224,7 +234,7 @@ fn identify(args: &Args, stopped: &Stopped, cluster: &Survey) -> Result<Journal>
     let own_name = args.name.as_ref().or(identity.map(|it| &it.name));
     ensure!(own_name.is_some(), "set --name, because the member's IDENTITY file is lost");
     // A start on an empty disk derives the ids from its flags, which an earlier repair or restore has outdated.
-    let is_blank = stopped.report.problems.is_empty() && stopped.position().is_some_and(|it| !it.has_data());
+    let is_blank = is_blank(stopped);
     let is_listed = |id| cluster.members.iter().any(|it| it.member.id == id);
     let identity = identity.filter(|own| !is_blank || (own.cluster == cluster.cluster_id && is_listed(own.member)));
     let is_own = |id: u64, name: &String| identity.map_or(Some(name) == own_name, |own| own.member == id);

@@ -130,7 +130,9 @@ async fn members_that_began_anew_on_empty_disks_are_no_survivors_and_can_be_repa
     // A start on an empty disk gives the id of a member that has now been removed.
     second.kill().await;
     shell(second, "rm -r d; mv blank d").await;
-    run(second, &format!("{repair} --no-wait"), 0, "moved the old files").await;
+    let unforced = format!("member repair --data-dir=d --no-wait {endpoint}");
+    run(second, &unforced, 1, "has never received data").await;
+    run(second, &format!("{unforced} --name=m2"), 0, "moved the old files").await;
     second.start().await;
     run(second, &repair, 0, "is a voting member").await;
     assert_eq!(second.client().range(kv::key("key")).await.unwrap().count, 1);
