@@ -25,7 +25,8 @@ def cell(text):
 
 
 def tables(usage):
-    """Renders a help text that has two lines per flag: a table per section, and lists of the flags that do not work."""
+    """Renders a help text that has each description below its flag: a table per section, and lists of the flags that do not work."""
+    usage = re.sub(r"(?m)^    .*(?:\n    .*)+", lambda wrapped: wrapped[0].replace("\n    ", " "), usage)
     parts, others = [], {group: [] for group in GROUPS}
     for title, body in SECTION.findall(usage):
         rows = []

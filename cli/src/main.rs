@@ -3,6 +3,7 @@
 //!
 //! `fairlead store` and `fairlead apiserver` hand their words over untouched, since those flags follow Go's rules and not clap's.
 
+mod help;
 mod role;
 
 use std::ffi::OsString;
@@ -10,6 +11,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
+use fairlead_store_cli::help::parse;
 use fairlead_store_cli::version::{self, Version};
 use fairlead_store_cli::{Tool, etcd, etcdutl, shutdown, store, systemd, telemetry};
 
@@ -31,7 +33,7 @@ enum Role {
     Components(fairlead_launcher::ComponentsOptions),
     #[command(flatten)]
     Admin(fairlead_launcher::AdminCommand),
-    /// Stop this machine's server or agent, remove its pods, and delete its data and configuration.
+    /// Stop this machine's server or agent, remove its pods, and delete its data. The configuration in /etc/fairlead stays, with its tokens.
     Uninstall(fairlead_launcher::UninstallOptions),
     #[command(hide = true)]
     Supervised(fairlead_launcher::Supervised),
@@ -162,7 +164,8 @@ fn dispatch() -> ExitCode {
         Some("kube-proxy") => return role::proxy::run(words),
         Some("kubelet") => return role::nodeagent::run(words),
         Some(plugin @ ("kubectl-why" | "kubectl-trace" | "kubectl-history")) => {
-            return run(Arguments::parse_from(plugin.split('-').map(OsString::from).chain(words)).role);
+            let arguments: Vec<_> = plugin.split('-').map(OsString::from).chain(words).collect();
+            return run(parse::<Arguments>(&arguments, help::with_help).role);
         }
         _ => {}
     }
@@ -175,7 +178,7 @@ fn dispatch() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    run(Arguments::parse_from(arguments).role)
+    run(parse::<Arguments>(&arguments, help::with_help).role)
 }
 
 fn run(role: Role) -> ExitCode {
@@ -214,6 +217,6 @@ fn run(role: Role) -> ExitCode {
         Role::StopPods(args) => role::reset::run_stop(&args),
         Role::Version(args) => version::run(&args, &versions()),
         Role::Completion(args) => role::reference::completion(&args, Arguments::command()),
-        Role::Man(args) => role::reference::man(&args, Arguments::command()),
+        Role::Man(args) => role::reference::man(&args, help::with_help(Arguments::command())),
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use fairlead_apiserver::config::{Command, Settings};
 use fairlead_apiserver::process::Process;
+use fairlead_store_cli::help::wrap;
 
 use super::process::{exit_code, logging, print, raise_open_files_limit, runtime};
 use crate::shutdown::Shutdown;
@@ -20,7 +21,7 @@ const SHUTDOWN_SLACK: Duration = Duration::from_secs(10);
 /// Runs the role with the words that follow its name.
 pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let ended = match Settings::parse(args) {
-        Ok(Command::Show(text)) => return print(&text),
+        Ok(Command::Show(text)) => return print(&wrap(&text)),
         Ok(Command::Serve(settings)) => serve(*settings),
         Err(invalid) => Err(invalid.into()),
     };

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use fairlead_cloud::{Config, Manager, Request, parse, usage};
+use fairlead_store_cli::help::wrap;
 
 use super::process::{exit_code, logging, print, runtime};
 use crate::shutdown::Shutdown;
@@ -19,7 +20,7 @@ const SHUTDOWN_WITHIN: Duration = Duration::from_secs(15);
 /// Runs the role with the arguments that follow its name.
 pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     exit_code(match parse(args) {
-        Ok(Request::Help) => return print(usage()),
+        Ok(Request::Help) => return print(&wrap(usage())),
         Ok(Request::Version) => return print(&format!("Fairlead {}\n", env!("CARGO_PKG_VERSION"))),
         Ok(Request::Serve(config, notices)) => serve(*config, &notices),
         Err(invalid) => Err(invalid.into()),

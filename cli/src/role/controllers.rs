@@ -10,6 +10,7 @@ use anyhow::Context as _;
 use fairlead_apiserver::admission::check_types;
 use fairlead_controllers::Manager;
 use fairlead_controllers::config::{Config, Extended, Request, parse_all, usage};
+use fairlead_store_cli::help::wrap;
 
 use super::process::{exit_code, logging, print, runtime};
 use crate::shutdown::Shutdown;
@@ -21,7 +22,7 @@ const SHUTDOWN_WITHIN: Duration = Duration::from_secs(15);
 /// Runs the role with the words that follow its name.
 pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let ended = match parse_all(args) {
-        Ok((Request::Help, _)) => return print(usage()),
+        Ok((Request::Help, _)) => return print(&wrap(usage())),
         Ok((Request::Version, _)) => return print(&format!("Fairlead {}\n", env!("CARGO_PKG_VERSION"))),
         Ok((Request::Serve(config, notices), extended)) => serve(*config, extended, &notices),
         Err(invalid) => Err(invalid.into()),

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use fairlead_net::data_plane::{self, Spec};
 use fairlead_nodeagent::{Agent, Config, Request, parse, shim_main, usage};
+use fairlead_store_cli::help::wrap;
 
 use super::process::{exit_code, logging, print, raise_open_files_limit, runtime};
 use crate::shutdown::Shutdown;
@@ -35,7 +36,7 @@ pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         return exit_code(data_plane(&spec.to_string_lossy()));
     }
     let ended = match parse(args) {
-        Ok(Request::Help) => return print(&usage()),
+        Ok(Request::Help) => return print(&wrap(&usage())),
         Ok(Request::Version) => return print(&format!("Fairlead {}\n", env!("CARGO_PKG_VERSION"))),
         Ok(Request::Run(config, notices)) => serve(*config, &notices),
         Err(invalid) => Err(invalid.into()),

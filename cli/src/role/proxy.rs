@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use fairlead_proxy::command::{self, Request, Settings};
+use fairlead_store_cli::help::wrap;
 
 use super::process::{exit_code, logging, print, runtime};
 use crate::shutdown::Shutdown;
@@ -19,7 +20,7 @@ const SHUTDOWN_WITHIN: Duration = Duration::from_secs(10);
 /// Runs the role with the arguments that follow its name.
 pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let ended = match command::parse(args) {
-        Ok(Request::Help) => return print(&command::usage()),
+        Ok(Request::Help) => return print(&wrap(&command::usage())),
         Ok(Request::Version) => return print(&format!("Fairlead {}\n", env!("CARGO_PKG_VERSION"))),
         Ok(Request::WriteConfig(path, text)) => {
             std::fs::write(&path, text).map(|()| 0).with_context(|| format!("cannot write {}", path.display()))

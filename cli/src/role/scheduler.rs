@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use fairlead_scheduler::Scheduler;
 use fairlead_scheduler::config::{Config, Request, parse, usage};
+use fairlead_store_cli::help::wrap;
 
 use super::process::{exit_code, logging, print, runtime};
 use crate::shutdown::Shutdown;
@@ -21,7 +22,7 @@ const SHUTDOWN_WITHIN: Duration = Duration::from_secs(15);
 /// Runs the role with the arguments that follow its name.
 pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let ended = match parse(args) {
-        Ok(Request::Help) => return print(usage()),
+        Ok(Request::Help) => return print(&wrap(usage())),
         Ok(Request::Version) => return print(&format!("Fairlead {}\n", env!("CARGO_PKG_VERSION"))),
         Ok(Request::WriteConfig(path, text)) => {
             std::fs::write(&path, text).map(|()| 0).with_context(|| format!("cannot write {}", path.display()))

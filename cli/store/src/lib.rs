@@ -3,7 +3,7 @@
 //! It depends on no Kubernetes crate. The commands' entry points are neither generic nor async, so their code is generated here,
 //! and not again in each binary.
 //!
-//! `chaos` and `demo` are public only so that `fairlead` can add Kubernetes to them. They are no part of the released API.
+//! `chaos`, `demo` and `help` are public only so that `fairlead` can add Kubernetes to them. They are no part of the released API.
 
 pub mod access;
 #[doc(hidden)]
@@ -11,6 +11,8 @@ pub mod chaos;
 #[doc(hidden)]
 pub mod demo;
 mod etcd_flags;
+#[doc(hidden)]
+pub mod help;
 mod program;
 mod role;
 pub mod shutdown;

@@ -52,6 +52,7 @@ fn completions_and_man_pages_have_every_flag_of_the_help_texts() {
         let help = fairlead(&[command, "--help"]);
         let flags: Vec<_> = listed.captures_iter(&help).map(|found| found[1].to_owned()).collect();
         assert!(flags.len() > 5, "{help}");
+        assert!(help.lines().all(|line| line.chars().count() <= 100), "{help}");
         let press_tab =
             r#". "$0"; COMP_WORDS=(fairlead "$1" --) COMP_CWORD=2; _fairlead fairlead -- "$1"; echo "${COMPREPLY[*]}""#;
         let offered = output("bash", &["-c", press_tab, script.to_str().unwrap(), command]);

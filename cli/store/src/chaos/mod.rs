@@ -38,13 +38,14 @@ pub const INTERRUPTED: u8 = 130;
 pub const STATUSES: &str = "\
 Exit status:
   0    all checked guarantees held; for a control run, all violations are known bugs of that version
-  1    a guarantee was violated; for a control run, a violation was unexpected or a known bug was not found
+  1    a guarantee was violated; for a control run, a violation was unexpected or a known bug
+       was not found
   2    invalid command line
   3    inconclusive: a fault had no effect, there was too little traffic, or the harness failed
   4    a prerequisite is missing: a target, an endpoint, a privilege or a tool
   130  interrupted by Ctrl-C or SIGTERM, after cleaning up
-`check` and `report` exit with the history's verdict, or the worst verdict in a directory. `minimize` exits with 0 if it
-found a smaller reproduction, and with 3 if the violation did not recur.";
+`check` and `report` exit with the history's verdict, or the worst verdict in a directory.
+`minimize` exits with 0 if it found a smaller reproduction, and with 3 if no violation recurred.";
 
 /// Injects faults into a store under load, records a history of client operations, and checks it.
 #[derive(Debug, clap::Args)]

@@ -55,6 +55,13 @@ pub(crate) fn help(has_kubernetes: bool) -> Vec<(&'static str, String)> {
     HELP.into_iter().map(row).filter(|(_, effect)| !effect.is_empty()).collect()
 }
 
+/// The rows of [`help`] in two columns.
+pub(crate) fn help_page(has_kubernetes: bool) -> String {
+    let lines: Vec<_> =
+        help(has_kubernetes).iter().map(|(example, effect)| format!("  {example:24}{effect}")).collect();
+    crate::help::wrap(&lines.join("\n"))
+}
+
 /// Reads one line; `None` when it is blank or a comment.
 ///
 /// # Errors
@@ -161,6 +168,13 @@ mod tests {
         let text = |has_kubernetes| format!("{:?}", help(has_kubernetes));
         for word in ["w1", "apiservers", "pods"] {
             assert!(text(true).contains(word) && !text(false).contains(word), "{word}");
+        }
+    }
+
+    #[test]
+    fn the_help_fits_in_100_columns() {
+        for page in [false, true].map(help_page) {
+            assert!(page.lines().all(|line| line.starts_with("  ") && line.len() <= 100), "{page}");
         }
     }
 

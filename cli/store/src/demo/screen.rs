@@ -99,11 +99,10 @@ impl<W: Write> Screen<W> {
     }
 
     pub(crate) fn help(&mut self, has_kubernetes: bool) -> io::Result<()> {
-        let rows = command::help(has_kubernetes).into_iter();
         if self.interactive {
-            let lines: Vec<_> = rows.map(|(example, effect)| format!("  {example:24}{effect}")).collect();
-            return self.text(&lines.join("\n"));
+            return self.text(command::help_page(has_kubernetes).trim_end());
         }
+        let rows = command::help(has_kubernetes).into_iter();
         self.ok("help", &rows.map(|(example, _)| example).collect::<Vec<_>>().join(", "), None)
     }
 

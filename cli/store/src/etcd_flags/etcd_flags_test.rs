@@ -484,6 +484,14 @@ fn unknown_variables_are_only_warned_about_and_empty_ones_count_as_none() {
 }
 
 #[test]
+fn config_file_without_settings_gets_a_warning_with_the_directory() {
+    let warning = Notice::EmptyFile { path: FILE.into(), data_dir: "default.etcd".into() };
+    for (file, is_empty) in [("\n", true), ("# name: a\n", true), ("{}", true), ("name: default\n", false)] {
+        assert_eq!(serve(&[], &[], file).notices.contains(&warning), is_empty, "{file:?}");
+    }
+}
+
+#[test]
 fn help_and_version_are_asked_for_in_gos_forms() {
     for word in ["--help", "-help", "-h", "--h"] {
         assert!(matches!(parse_all(&[word], &[], "").unwrap(), Request::Help), "{word}");

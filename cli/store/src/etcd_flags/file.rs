@@ -12,7 +12,7 @@ use fairlead_yaml::Value;
 use super::notice::Notice;
 use super::settings::{Origin, Settings};
 use super::table::{Flag, Kind};
-use super::{table, value};
+use super::{lookalike, table, value};
 
 const CLIENT_BLOCK: &str = "client-transport-security";
 const PEER_BLOCK: &str = "peer-transport-security";
@@ -66,15 +66,20 @@ pub(super) fn parse(
             "the path of a readable file in --config-file or ETCD_CONFIG_FILE",
         )
     })?;
+    let with_hint = |why: &str| format!("{why}{}", lookalike::hint(&text).unwrap_or_default());
     let document = fairlead_yaml::parse_strings(&text).map_err(|error| {
-        Invalid::new(format!("the config file {place} is not YAML"), error.to_string(), "lines of the form name: value")
+        Invalid::new(
+            format!("the config file {place} is not YAML"),
+            with_hint(&error.to_string()),
+            "lines of the form name: value",
+        )
     })?;
     match document {
         Value::Null => Ok(()),
         Value::Map(mapping) => parse_mapping("", &mapping, settings).map_err(|e| e.at(place.to_string())),
         _ => Err(Invalid::new(
             format!("the config file {place} is not a YAML mapping"),
-            "the file must map setting names to values",
+            with_hint("the file must map setting names to values"),
             "lines of the form name: value",
         )),
     }
@@ -139,7 +144,7 @@ fn parse_mapping(prefix: &str, mapping: &[(String, Value)], settings: &mut Setti
         } else {
             let blocks = [CLIENT_BLOCK, PEER_BLOCK].map(str::to_owned);
             let nearest = nearest(&path, table::names().chain(blocks).chain(nested_keys().map(|(nested, _)| nested)));
-            settings.note(Notice::UnknownKey { key: format!("{prefix}{key}"), nearest });
+            settings.note(Notice::UnknownKey { key: format!("{prefix}{}", key.escape_debug()), nearest });
         }
     }
     Ok(())

@@ -6,6 +6,8 @@ use fairlead_store::config::ETCD_VERSION;
 
 use super::environment::variable;
 use super::table::{Effect, SECTIONS};
+use crate::help::{STORE_EXAMPLES, render_examples, wrap};
+use crate::program;
 
 /// The four lines of `--version`: etcd's labels, because tools read them, with our own values where etcd's would lie.
 pub(crate) fn version() -> String {
@@ -22,15 +24,19 @@ pub(crate) fn version() -> String {
     )
 }
 
-/// The text of `--help`.
+/// The text of a member's `--help`.
 pub(crate) fn usage() -> String {
+    usage_with_commands(&program::name(), "\n")
+}
+
+/// Like [`usage`], with `commands` after the lines on usage. That text ends with an empty line.
+pub(crate) fn usage_with_commands(program: &str, commands: &str) -> String {
+    let examples = render_examples(program, "store", STORE_EXAMPLES);
     let mut text = format!(
         "Usage:\n  etcd [flags], or fairlead store [flags]\n    Start a store member that serves the API of etcd {ETCD_VERSION}.\n  \
-         etcd snapshot | member | certs | doctor | trial | import-ahead | back-to-etcd | pod | version\n    Run a command for operators; each has its own --help.\n  \
-         etcd demo | chaos\n    Inject faults into three members at a prompt, or under load with checks of the guarantees.\n  \
-         etcd --version | --help\n\n\
-         A setting comes from its flag, else from its variable ({} for --data-dir), else from the YAML file\n\
-         of --config-file, else from its default. But no variable changes the file's directories, listeners,\n\
+         etcd --version | --help\n{commands}{examples}\n\n\
+         A setting comes from its flag, else from its variable ({} for --data-dir), else from the YAML file \
+         of --config-file, else from its default. But no variable changes the file's directories, listeners, \
          protections or new cluster; see docs/configuration.md. Flags take the forms -x v, --x v and --x=v.\n",
         variable("data-dir")
     );
@@ -45,7 +51,7 @@ pub(crate) fn usage() -> String {
             put(&mut text, format_args!("  --{}{default}\n    {}{effect}\n", flag.name, flag.help));
         }
     }
-    text
+    wrap(&text)
 }
 
 fn put(text: &mut String, line: std::fmt::Arguments<'_>) {

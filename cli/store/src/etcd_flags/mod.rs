@@ -18,6 +18,7 @@ mod environment;
 mod file;
 mod help;
 mod logging;
+mod lookalike;
 mod notice;
 mod options;
 mod precedence;
@@ -34,7 +35,7 @@ use fairlead_store::config::{ClientPolicy, Config, Invalid};
 
 pub(crate) use connection::Connection;
 pub(crate) use discovery::Discovery;
-pub(crate) use help::{usage, version};
+pub(crate) use help::{usage, usage_with_commands, version};
 pub(crate) use logging::{LogFormat, LogLevel};
 pub use logging::{LogOutput, Logging};
 pub(crate) use notice::Notice;
@@ -113,12 +114,17 @@ pub(crate) fn parse(
         return Ok(Request::Version);
     }
     environment::parse(environment, &mut settings).map_err(Error::Setting)?;
+    let mut empty_file = None;
     if let Some(path) = settings.path("config-file") {
         let mut file = Settings::default();
         file::parse(&path, read_file, &mut file).map_err(Error::Setting)?;
+        empty_file = file.sources().is_empty().then(|| path.clone());
         precedence::merge(&mut settings, file, &path).map_err(Error::Setting)?;
     }
     let (config, logging) = settings.to_config().map_err(Error::Setting)?;
+    if let Some(path) = empty_file {
+        settings.note(Notice::EmptyFile { path, data_dir: config.data_dir.clone() });
+    }
     let client_policy = settings.client_policy().map_err(Error::Setting)?;
     let options = options::read(&settings).map_err(Error::Setting)?;
     let lock_memory = settings.flag("memory-mlock").map_err(Error::Setting)?;

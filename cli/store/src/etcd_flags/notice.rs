@@ -19,6 +19,8 @@ pub(crate) enum Notice {
     Ignored { variable: String, value: String, used: String },
     /// The config file's directory has etcd's data, but another one has Fairlead's.
     NotImported { used: PathBuf, unused: PathBuf },
+    /// The config file has no settings, as when a template has failed.
+    EmptyFile { path: PathBuf, data_dir: PathBuf },
     /// A value that stands for the default.
     Defaulted { spelt: String, value: String, used: &'static str },
     /// A variable of our form that no flag has.
@@ -65,6 +67,11 @@ impl Notice {
                 "etcd-data-dir" = %unused.display(),
                 advice = "if clients miss etcd's keys, see docs/upgrading.md",
                 "the config file's data directory has etcd's data, which is not imported because another directory has Fairlead's"
+            ),
+            Notice::EmptyFile { path, data_dir } => tracing::warn!(
+                "config-file" = %path.display(),
+                "data-dir" = %data_dir.display(),
+                "the config file has no settings, so only flags, variables and defaults apply"
             ),
             Notice::Defaulted { spelt, value, used } => {
                 tracing::warn!(setting = spelt, value, used, "using the default in place of a value, as etcd does")

@@ -26,7 +26,7 @@ fn store_only_binary_has_the_store_commands_and_suggests_no_others() {
     std::fs::write(directory.join("bad.yml"), "log-level: loud\n").unwrap();
     for (arguments, status, expected) in [
         ("--version", 0, "etcd Version: "),
-        ("--help", 0, "etcd snapshot | member | certs | doctor"),
+        ("--help", 0, "Run and maintain the store:\n  snapshot  "),
         ("--config-file bad.yml", 1, "unrecognized level"),
         ("apiserver", 2, "is not a valid flag"),
         ("certs client admin", 1, "`certs init`"),
@@ -34,6 +34,7 @@ fn store_only_binary_has_the_store_commands_and_suggests_no_others() {
         ("certs client admin", 0, "CN=admin"),
         ("member replace", 2, "Usage: etcd member replace"),
         ("doctor --help", 0, "Usage: etcd doctor"),
+        ("snapshot save --help", 0, "\n  etcd snapshot save backup.db "),
         ("doctor -- --version", 2, "`etcd doctor --help` and `etcd --help`"),
     ] {
         let text = check(PROGRAM, directory, arguments, status, expected);

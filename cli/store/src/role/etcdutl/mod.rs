@@ -13,7 +13,7 @@ use super::snapshot::{self, Column, Form};
 
 /// Works on snapshots, and on the data directories of stopped members.
 #[derive(Debug, Parser)]
-#[command(name = "etcdutl", args_override_self = true)]
+#[command(name = "etcdutl", args_override_self = true, max_term_width = crate::help::WIDTH)]
 struct Args {
     /// The output format.
     #[arg(short, long, global = true, value_enum, default_value_t = Form::Simple)]

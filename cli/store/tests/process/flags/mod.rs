@@ -68,6 +68,9 @@ scenarios! {
 #[test]
 fn every_working_flag_has_a_check() {
     let help = String::from_utf8(super::fairlead(&["--help"]).stdout).unwrap();
+    // A wrapped description becomes one line, which still begins below its flag.
+    let join = |entry: &str| entry.replacen("\n    ", "\n", 1).replace("\n    ", " ");
+    let help = help.split("\n  --").map(join).collect::<Vec<_>>().join("\n  --");
     let entries = help.lines().zip(help.lines().skip(1));
     let working = entries.filter(|(_, description)| !description.contains("[no effect: "));
     let working: BTreeSet<&str> =
