@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use crate::certificate::Rejections;
 use crate::certificate::client::Identity;
 use crate::certificate::serving::Serving;
+use crate::clients::Clients;
 use crate::config::{Rate, RuntimeChoice};
 use crate::host::NodeHost;
 use crate::housekeeping::Housekeeping;
@@ -63,15 +64,6 @@ pub struct Agent {
     failure: watch::Sender<Option<String>>,
     /// Closing it unlocks the root directory.
     lock: File,
-}
-
-/// Separate rate limits and connections, so that neither pods nor events delay a heartbeat.
-struct Clients {
-    general: Client,
-    heartbeat: Client,
-    events: Client,
-    /// See [`Reporter::registration`].
-    registration: Client,
 }
 
 /// What the nodes of one agent share.
@@ -259,26 +251,12 @@ impl Agent {
         let (sender, joined) = watch::channel(false);
         let Some(settings) = &config.identity else {
             tracing::info!("there is no --kubeconfig, so only static pods run");
-            let pipe = Arc::new(|| Err(std::io::Error::other("the node agent has no --kubeconfig")));
-            let client = Client::piped(pipe, Options::default()).map_err(|error| chain(&error))?;
-            let (general, heartbeat, events) = (client.clone(), client.clone(), client.clone());
-            return Ok((Clients { general, heartbeat, events, registration: client }, joined));
+            return Ok((Clients::standalone()?, joined));
         };
         let identity = Identity::load(settings, &config.cert_dir, name, environment.clock)?;
-        let nodes = u32::try_from(config.node_names.len()).unwrap_or(u32::MAX);
         let connect = Arc::clone(&environment.connect);
-        let client = |Rate(rate, burst)| {
-            connect(identity.config(), Rate(rate.saturating_mul(nodes), burst.saturating_mul(nodes)))
-        };
-        let (general, heartbeat, events) =
-            (client(config.api_rate)?, client(Rate::default())?, client(config.event_rate)?);
-        let registration = match identity.unbalanced_config() {
-            Some(config) => connect(config, Rate::default())?,
-            None => heartbeat.clone(),
-        };
-        let clients = Clients { general, heartbeat, events, registration };
-        let rejections = Arc::clone(&self.rejections);
-        let all = [&clients.general, &clients.heartbeat, &clients.events, &clients.registration].map(Client::clone);
+        let clients = Clients::connect(&identity, config, &*connect)?;
+        let (all, rejections) = (clients.all(), Arc::clone(&self.rejections));
         self.tasks.push(Box::pin(async move {
             identity.maintain(&move |config| connect(config, Rate::default()), &all, &sender, &rejections).await;
         }));

@@ -12,6 +12,7 @@ mod agent;
 #[cfg(test)]
 mod agent_test;
 mod certificate;
+mod clients;
 mod config;
 mod cpu_weights;
 mod eviction;
