@@ -91,6 +91,16 @@ impl Access {
         keys.iter().try_for_each(|key| self.read(key, b""))
     }
 
+    /// The first key from `key` on that the caller may not read, if there is one.
+    pub(crate) fn first_unreadable(&self, key: &Bytes) -> Result<Option<Bytes>, Error> {
+        Ok(self.limits()?.and_then(|grants| grants.read.first_outside(key)))
+    }
+
+    /// The first key from `key` on that the caller may not write, if there is one.
+    pub(crate) fn first_unwritable(&self, key: &Bytes) -> Result<Option<Bytes>, Error> {
+        Ok(self.limits()?.and_then(|grants| grants.write.first_outside(key)))
+    }
+
     /// Requires write permission on each key.
     pub(crate) fn write_keys(&self, keys: &[Bytes]) -> Result<(), Error> {
         keys.iter().try_for_each(|key| require(self.limits()?.is_none_or(|grants| grants.write.covers(key, b""))))

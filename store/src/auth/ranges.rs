@@ -42,6 +42,16 @@ impl Ranges {
         Ranges(merged)
     }
 
+    /// The first key from `key` on that is not in the union, if there is one.
+    pub(super) fn first_outside(&self, key: &Bytes) -> Option<Bytes> {
+        let later = self.0.partition_point(|(start, _)| start <= key);
+        match self.0[..later].last() {
+            Some((_, End::Open)) => None,
+            Some((_, End::Before(end))) => Some(end.max(key).clone()),
+            None => Some(key.clone()),
+        }
+    }
+
     /// Whether every key of the request is in the union. An empty range is covered if its start is.
     pub(super) fn covers(&self, key: &[u8], range_end: &[u8]) -> bool {
         let later = self.0.partition_point(|(start, _)| &start[..] <= key);

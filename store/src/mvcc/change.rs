@@ -189,7 +189,6 @@ impl Group<'_> {
 
     /// Deletes `keys`, which are all keys of `lease`, in their order.
     pub(crate) fn delete_attached(&mut self, lease: i64, keys: &[Bytes]) -> Result<(), Error> {
-        self.shared.bulk_deletes.fetch_add(keys.len(), Ordering::Relaxed);
         self.group.batch.ops.reserve(3 * keys.len());
         self.group.open.reserve(keys.len());
         let (from, to) = schema::lease_key_range(lease);
@@ -392,7 +391,9 @@ mod tests {
 
         let (mvcc, mut writer) = Mvcc::open(engine.clone(), Config::default()).unwrap();
         let mut group = writer.begin();
-        put(&mut group, "new".into(), 7);
+        for (key, lease) in [("new", 7), ("new", 7), ("other", 7), ("other", 8)] {
+            put(&mut group, key.into(), lease);
+        }
         assert_eq!(group.revoke(7).unwrap(), count as i64 + 1);
         put(&mut group, "k5".into(), 7);
         group.commit().unwrap();

@@ -29,14 +29,25 @@ pub(crate) struct Version {
     pub earlier: Earlier,
 }
 
+impl Version {
+    fn lease(&self) -> Option<i64> {
+        self.live.as_ref().map(|(head, _)| head.lease).filter(|lease| *lease != 0)
+    }
+}
+
 /// Key → its changes, oldest first; never empty.
 #[derive(Default)]
 pub(crate) struct Overlay {
     keys: BTreeMap<Bytes, Vec<Version>>,
+    /// The keys that were put with each lease, with repeats. A revoke must not walk over all that a large delete has changed.
+    leased: BTreeMap<i64, Vec<Bytes>>,
 }
 
 impl Overlay {
     pub(crate) fn push(&mut self, key: Bytes, version: Version) {
+        if let Some(lease) = version.lease() {
+            self.leased.entry(lease).or_default().push(key.clone());
+        }
         self.keys.entry(key).or_insert_with(|| Vec::with_capacity(1)).push(version);
     }
 
@@ -45,9 +56,10 @@ impl Overlay {
         self.keys.get(key)?.last()
     }
 
-    /// All keys with their newest changes.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Bytes, &Version)> {
-        self.keys.iter().filter_map(|(key, versions)| Some((key, versions.last()?)))
+    /// The changed keys that are now attached to `lease`, in no order, and perhaps more than once.
+    pub(crate) fn attached_to(&self, lease: i64) -> impl Iterator<Item = &Bytes> {
+        let candidates = self.leased.get(&lease).into_iter().flatten();
+        candidates.filter(move |key| self.last(key).and_then(Version::lease) == Some(lease))
     }
 
     /// Keys of `range` that the group had changed by `at`, with the newest change up to then.

@@ -156,13 +156,28 @@ impl<'a> View<'a> {
     /// # Errors
     /// What ends the process.
     pub fn lease_keys(&self, lease: i64) -> Result<Vec<Bytes>, Error> {
+        self.lease_keys_while(lease, b"", &mut || true)
+    }
+
+    /// The first key of `lease` that is not below `start`.
+    pub(crate) fn first_lease_key(&self, lease: i64, start: &[u8]) -> Result<Option<Bytes>, Error> {
+        Ok(self.lease_keys_while(lease, start, &mut || false)?.pop())
+    }
+
+    /// The keys of `lease` from `start` on. After each one, `wants_more` is asked.
+    pub(super) fn lease_keys_while(
+        &self,
+        lease: i64,
+        start: &[u8],
+        wants_more: &mut dyn FnMut() -> bool,
+    ) -> Result<Vec<Bytes>, Error> {
         self.sound()?;
-        let (from, to) = schema::lease_key_range(lease);
+        let (prefix, to) = schema::lease_key_range(lease);
         let mut keys = Vec::new();
-        let to = to.as_ref().map(|to| &to[..]);
+        let (from, to) = (schema::lease_key(lease, start), to.as_ref().map(|to| &to[..]));
         self.snapshot.scan(Family::LeaseKeys, &from, to, Direction::Ascending, &mut |row, _| {
-            keys.push(Bytes::copy_from_slice(&row[from.len()..]));
-            ControlFlow::Continue(())
+            keys.push(Bytes::copy_from_slice(&row[prefix.len()..]));
+            if wants_more() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
         Ok(keys)
     }

@@ -188,7 +188,14 @@ impl<'w> Group<'w> {
     /// # Errors
     /// What ends the process.
     pub fn revoke(&mut self, lease: i64) -> Result<i64, Error> {
-        let keys = self.lease_keys(lease)?;
+        // Counted as they are found, because the scan alone can outlast an election timeout.
+        let committed = self.view().lease_keys_while(lease, b"", &mut || {
+            self.shared.bulk_deletes.fetch_add(1, Ordering::Relaxed);
+            true
+        })?;
+        let counted = committed.len();
+        let keys = self.with_changes(lease, committed);
+        self.shared.bulk_deletes.fetch_add(keys.len().saturating_sub(counted), Ordering::Relaxed);
         self.delete_attached(lease, &keys)?;
         self.close_revision();
         Ok(i64::try_from(keys.len()).unwrap_or(i64::MAX))
@@ -199,14 +206,16 @@ impl<'w> Group<'w> {
     /// # Errors
     /// What ends the process.
     pub fn lease_keys(&self, lease: i64) -> Result<Vec<Bytes>, Error> {
-        let mut keys = self.view().lease_keys(lease)?;
+        Ok(self.with_changes(lease, self.view().lease_keys(lease)?))
+    }
+
+    /// The committed `keys` of `lease`, as this group has changed them.
+    fn with_changes(&self, lease: i64, mut keys: Vec<Bytes>) -> Vec<Bytes> {
         keys.retain(|key| self.group.overlay.last(key).is_none());
-        let attached = |(key, version): (&Bytes, &super::overlay::Version)| {
-            version.live.as_ref().is_some_and(|(head, _)| head.lease == lease).then(|| key.clone())
-        };
-        keys.extend(self.group.overlay.iter().filter_map(attached));
+        keys.extend(self.group.overlay.attached_to(lease).cloned());
         keys.sort_unstable();
-        Ok(keys)
+        keys.dedup();
+        keys
     }
 
     /// Records a compaction: rows that `revision` does not need are invisible from here on, and removed in the background.

@@ -234,7 +234,7 @@ impl Consensus for Handle {
     }
 
     fn is_in_large_delete(&self) -> bool {
-        !self.0.replica.time_for_deletes().is_zero()
+        !self.0.replica.leaders_time_for_deletes().is_zero()
     }
 
     fn status(&self) -> RaftStatus {

@@ -256,6 +256,7 @@ pub(crate) async fn start_with(
         metrics,
         shutdown: shutdown.clone(),
         fatal,
+        deletes_end: std::sync::Mutex::default(),
     };
     let replica = Arc::new(replica);
     replica.voting.attach(&replica);

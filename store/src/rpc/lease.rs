@@ -150,7 +150,7 @@ impl Lease for LeaseService {
         request: Request<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
         let ids = self.ctx.leases.ids_by_expiry();
-        check_keys(&self.ctx.for_caller(&request), &ids, Access::read_keys).await?;
+        check_keys(&self.ctx.for_caller(&request), &ids, Access::first_unreadable).await?;
         let leases = ids.into_iter().map(|id| pb::LeaseStatus { id }).collect();
         let header = Some(self.ctx.header(self.ctx.mvcc.revision()));
         Ok(Response::new(pb::LeaseLeasesResponse { header, leases }))
@@ -248,11 +248,13 @@ async fn renew_together(
     renewed
 }
 
-/// Requires a user, and unless it has the root role, that `check` accepts the keys of each lease.
+/// Requires a user, and unless it has the root role, permission for the keys of each lease.
+///
+/// It skips the keys in each permitted range, so a lease of a million keys costs no more than one with a key in each range.
 async fn check_keys(
     ctx: &Context,
     leases: &[i64],
-    check: fn(&Access, &[Bytes]) -> Result<(), auth::Error>,
+    first_forbidden: fn(&Access, &Bytes) -> Result<Option<Bytes>, auth::Error>,
 ) -> Result<(), Status> {
     let access = ctx.access()?;
     access.authenticated()?;
@@ -262,7 +264,17 @@ async fn check_keys(
     // A renewal must not queue behind large reads: its lease could expire meanwhile.
     let (large, leases) = (leases.len() > 1, leases.to_vec());
     ctx.read_as_caller(large, move |view, access| {
-        leases.into_iter().try_for_each(|lease| Ok(check(access, &view.lease_keys(lease)?)?))
+        for lease in leases {
+            let mut from = Bytes::new();
+            while let Some(key) = view.first_lease_key(lease, &from)? {
+                match first_forbidden(access, &key)? {
+                    Some(forbidden) if forbidden == key => return Err(auth::Error::PermissionDenied.into()),
+                    Some(forbidden) => from = forbidden,
+                    None => break,
+                }
+            }
+        }
+        Ok(())
     })
     .await
 }
@@ -272,7 +284,7 @@ async fn renew(
     request: Result<pb::LeaseKeepAliveRequest, Status>,
 ) -> Result<pb::LeaseKeepAliveResponse, Status> {
     let request = request.inspect_err(|status| ctx.stream_failed("lease-keepalive", status))?;
-    check_keys(ctx, &[request.id], Access::write_keys).await?;
+    check_keys(ctx, &[request.id], Access::first_unwritable).await?;
     // The revision before the renewal: what the client reads at it was not deleted by this lease's end.
     let header = Some(ctx.header(ctx.mvcc.revision()));
     ctx.require_unfenced().await?;

@@ -10,11 +10,15 @@ use fairlead_proto::encoded;
 use tokio::sync::{Mutex, OnceCell};
 
 use super::event::{Event, Kind, RevisionEvents};
+use super::many::Many;
 use super::source::{Source, SourceError};
 use crate::simulated;
 
 /// More events than this are not worked on in the runtime, where that would delay heartbeats.
 pub(crate) const INLINE_EVENTS_MAX: usize = 4096;
+
+/// Copying a larger event into a shared buffer would cost more memory than it saves time.
+const PACKED_BYTES_MAX: usize = 256;
 
 /// One committed event.
 #[derive(Debug)]
@@ -52,7 +56,7 @@ fn splice_previous(event: &Event, source: &dyn Source) -> Result<Bytes, SourceEr
 #[derive(Clone, Debug)]
 pub(super) struct Recorded {
     pub(super) revision: i64,
-    pub(super) cells: Arc<[Arc<Cell>]>,
+    pub(super) cells: Arc<Many<Arc<Cell>>>,
     pub(super) bytes: usize,
 }
 
@@ -60,14 +64,14 @@ impl From<RevisionEvents> for Recorded {
     fn from(from: RevisionEvents) -> Self {
         let bytes = from.events.iter().map(|event| event.encoded.len()).sum();
         let cell = |event| Arc::new(Cell { event, with_previous: OnceLock::new() });
-        Recorded { revision: from.revision, cells: from.events.into_iter().map(cell).collect(), bytes }
+        Recorded { revision: from.revision, cells: Arc::new(Many(from.events.into_iter().map(cell).collect())), bytes }
     }
 }
 
 /// Events of whole revisions that one range and filter let through, in order. Never empty once built.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
-    cells: Vec<(i64, Arc<Cell>)>,
+    cells: Many<(i64, Arc<Cell>)>,
     /// Bytes of the encoded events, without `prev_kv`.
     pub(super) bytes: usize,
     /// Set once every cell has its form with `prev_kv`.
@@ -129,6 +133,18 @@ impl Batch {
     }
 }
 
+/// Moves the small events into one buffer. The runtime encodes and drops them, and would otherwise miss the cache for each.
+fn packed(mut events: Vec<encoded::Event>) -> Vec<encoded::Event> {
+    let is_small = |event: &encoded::Event| event.0.len() <= PACKED_BYTES_MAX;
+    let bytes = events.iter().filter(|event| is_small(event)).map(|event| event.0.len()).sum();
+    let mut buffer = BytesMut::with_capacity(bytes);
+    for event in events.iter_mut().filter(|event| is_small(event)) {
+        buffer.put_slice(&event.0);
+        event.0 = buffer.split().freeze();
+    }
+    events
+}
+
 /// What identifies a watcher in this process; never used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct WatcherId(pub(super) u64);
@@ -171,7 +187,10 @@ impl Delivery {
         if self.batch.cells.len() - self.from > INLINE_EVENTS_MAX {
             let _turn = self.batch.turn.lock().await;
             let (Delivery { batch, from, previous, .. }, source) = (self.clone(), Arc::clone(source));
-            let encode = move || if previous { batch.with_previous(from, &*source) } else { Ok(batch.encoded(from)) };
+            let encode = move || {
+                let events = if previous { batch.with_previous(from, &*source)? } else { batch.encoded(from) };
+                Ok(packed(events))
+            };
             simulated::blocking(encode)
                 .await
                 .map_err(|error| SourceError::Failed(format!("encoding events: {error}")))?
@@ -237,6 +256,14 @@ mod tests {
 
     use super::*;
     use crate::watch::fake::Fake;
+
+    #[test]
+    fn packing_keeps_the_events_and_copies_only_small_ones() {
+        let events = [(1, 3), (2, PACKED_BYTES_MAX + 1), (3, 5)].map(|(byte, length)| Bytes::from(vec![byte; length]));
+        let packed: Vec<_> = packed(events.clone().map(encoded::Event).into()).into_iter().map(|it| it.0).collect();
+        assert_eq!(packed, events);
+        assert_eq!([packed[1].as_ptr(), packed[2].as_ptr()], [events[1].as_ptr(), packed[0].as_ptr_range().end]);
+    }
 
     #[test]
     fn an_event_at_the_compact_revision_has_no_previous_value_although_that_is_still_stored() {

@@ -11,6 +11,7 @@ mod hub;
 mod hub_test;
 mod index;
 mod interval;
+mod many;
 mod pass;
 mod pipe;
 mod range;

@@ -139,7 +139,7 @@ pub trait Consensus: Send + Sync + 'static {
     /// `NotLeader`, `BadTransferee`, `TransferTimeout`.
     async fn move_leader(&self, target: MemberId) -> Result<(), Unserved>;
 
-    /// Whether this member is applying a delete of so many keys that requests get more time.
+    /// Whether the leader may be applying a delete of so many keys that requests get more time.
     fn is_in_large_delete(&self) -> bool {
         false
     }

@@ -27,6 +27,7 @@ use crate::raft::peers::Peers;
 use crate::raft::peers::vitals::Problem;
 use crate::raft::reads::Reads;
 use crate::raft::storage::Replica;
+use crate::raft::storage::replica::timeout_with_extension;
 use crate::raft::writes::Writes;
 use crate::raft::writes::appender;
 
@@ -176,7 +177,11 @@ impl Leases {
                 }
             }
         };
-        timeout(self.replica.timing.budget, ask).await.map_err(|_| match self.leadership.live_leader() {
+        let extension = || self.replica.leaders_time_for_deletes();
+        timeout_with_extension(self.replica.timing.budget, extension, std::pin::pin!(ask)).await.map_err(|_| match self
+            .leadership
+            .live_leader()
+        {
             None => Unserved::NoLeader,
             Some(_) => self.leadership.timed_out(before),
         })
@@ -235,7 +240,7 @@ impl Leases {
 
     /// A lease's time, where this member proves that it leads.
     pub(super) async fn lease_time_as_leader(&self, id: i64) -> Option<Option<LeaseTime>> {
-        if !self.reads.lead_barrier().await || self.is_fenced() {
+        if !self.barrier_for(id).await || self.is_fenced() {
             return None;
         }
         let lessor = self.replica.tables.lessor.lock().expect("no holder panics");

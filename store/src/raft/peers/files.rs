@@ -58,11 +58,11 @@ pub(super) async fn send(
         Code::Unimplemented => return Ok(None),
         Code::DataLoss => status.message().to_owned(),
         Code::ResourceExhausted => {
+            tokio::time::sleep(NO_SPACE_PAUSE).await;
             if fairlead_task::spawn_blocking(move || are_rows_smaller(&*engine)).await.unwrap_or(false) {
                 tracing::info!(target: "raft", peer, "the peer has no room for the files, which hold mostly deleted data; sending rows");
                 return Ok(None);
             }
-            tokio::time::sleep(NO_SPACE_PAUSE).await;
             return Err(status.message().to_owned());
         }
         _ => match tokio::time::timeout(READER_WAIT_MAX, reader).await {

@@ -15,7 +15,7 @@ pub(super) mod log_store;
 pub(super) mod observed;
 pub(crate) mod offline;
 pub(super) mod receiving;
-mod replica;
+pub(super) mod replica;
 pub(super) mod retention;
 pub(crate) mod seed;
 pub(super) mod snapshot;

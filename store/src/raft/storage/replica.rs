@@ -8,7 +8,7 @@ use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::watch;
 use tokio::time::error::Elapsed;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::answers::Answers;
@@ -44,6 +44,8 @@ pub(crate) struct Replica {
     pub(crate) shutdown: CancellationToken,
     /// Why the member must end, once it must.
     pub(crate) fatal: Mutex<Option<String>>,
+    /// Until when another member may be busy with a large delete that this one has seen.
+    pub(crate) deletes_end: Mutex<Option<Instant>>,
 }
 
 impl Replica {
@@ -71,7 +73,23 @@ impl Replica {
     /// reason to hand over, and no reason to fail a request.
     pub(crate) fn time_for_deletes(&self) -> Duration {
         let time = TIME_PER_DELETE * u32::try_from(self.mvcc.bulk_deletes()).unwrap_or(u32::MAX);
-        if time >= self.timing.heartbeat && self.is_committed(self.applied()) { time } else { Duration::ZERO }
+        if time < self.timing.heartbeat || !self.is_committed(self.applied()) {
+            return Duration::ZERO;
+        }
+        let mut end = self.deletes_end.lock().expect("no holder panics");
+        *end = (*end).max(Some(Instant::now() + time));
+        time
+    }
+
+    /// The time that the leader may still need for a large delete, or zero. A slower leader is at it when this member is done.
+    /// The fitness monitor calls [`Replica::time_for_deletes`] often enough to notice each one that matters.
+    pub(crate) fn leaders_time_for_deletes(&self) -> Duration {
+        let own = self.time_for_deletes();
+        if self.raft.metrics().borrow_watched().current_leader.is_none_or(|leader| leader == self.me) {
+            return own;
+        }
+        let end = *self.deletes_end.lock().expect("no holder panics");
+        end.map_or(Duration::ZERO, |end| end.saturating_duration_since(Instant::now()))
     }
 
     /// Waits for `work` for as long as a request may take. A large delete that is still being applied then adds its time.
@@ -100,7 +118,7 @@ impl Replica {
 }
 
 /// Like `timeout`, but asks once for an `extension` when `limit` has passed.
-async fn timeout_with_extension<F: Future>(
+pub(crate) async fn timeout_with_extension<F: Future>(
     limit: Duration,
     extension: impl FnOnce() -> Duration,
     mut work: Pin<&mut F>,
@@ -119,7 +137,7 @@ async fn timeout_with_extension<F: Future>(
 mod tests {
     use std::pin::pin;
 
-    use tokio::time::{Instant, sleep};
+    use tokio::time::sleep;
 
     use super::*;
 

@@ -139,8 +139,9 @@ impl StateDir {
 
     /// Makes `generation` current, durably; the old one goes when its last reader does.
     pub(crate) fn publish(&self, mut generation: Generation) -> Result<Arc<dyn Engine>, Error> {
-        self.write_current(generation.number)?;
+        // After an error CURRENT may name either generation, so both stay. The next start removes the other one.
         generation.published = true;
+        self.write_current(generation.number)?;
         let engine = Arc::clone(&generation.engine);
         let mut current = self.current.write().expect("no holder panics");
         let old = std::mem::replace(&mut *current, (generation.number, Arc::clone(&engine)));
@@ -183,4 +184,23 @@ fn name(number: u64) -> String {
 
 pub(crate) fn parse(name: &str) -> Option<u64> {
     name.strip_prefix("gen-")?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_generation_stays_until_the_next_start_if_publishing_it_fails() {
+        let root = tempfile::tempdir().unwrap();
+        let open = || StateDir::open(root.path(), crate::restore::engine()).unwrap();
+        let (state, obstacle) = (open(), root.path().join("CURRENT.part"));
+        fs::create_dir(&obstacle).unwrap();
+        assert!(state.publish(state.stage().unwrap()).is_err());
+        assert_eq!(generations(root.path()).unwrap().len(), 2);
+        drop(state);
+        fs::remove_dir(obstacle).unwrap();
+        let _state = open();
+        assert_eq!(generations(root.path()).unwrap(), [1]);
+    }
 }

@@ -177,6 +177,27 @@ async fn watch_denied_leaves_the_stream_open_and_leases_expire() {
     }
 }
 
+#[tokio::test]
+async fn a_renewal_needs_permission_for_keys_before_and_after_a_permitted_range() {
+    let cluster = start(crate::settings::ours(), 1, &[]).await;
+    let anonymous = Session::new(&cluster.client_urls()[0]);
+    anonymous.enable().await;
+    let (root, alice) = (anonymous.root().await, anonymous.alice().await);
+    root.must("Lease/LeaseGrant", message().number(1, "TTL", 600).number(2, "ID", 7)).await;
+    let attach = async |name| root.must("KV/Put", key(name).number(3, "lease", 7)).await;
+    let renew = async || alice.outcome("Lease/LeaseKeepAlive", message().number(1, "ID", 7)).await;
+    for permitted in ["app/", "app/z"] {
+        attach(permitted).await;
+    }
+    for forbidden in ["app", "app0", "secret"] {
+        assert_eq!(renew().await, OK);
+        attach(forbidden).await;
+        let denied = renew().await;
+        assert!(denied.contains("permission denied"), "{forbidden}: {denied}");
+        root.must("KV/DeleteRange", key(forbidden)).await;
+    }
+}
+
 /// This is also what a member sees that has not yet applied the entry that enables auth.
 #[tokio::test]
 async fn anonymous_streams_get_nothing_that_is_written_after_auth_is_enabled() {
