@@ -379,7 +379,7 @@ async fn a_stale_node_leaves_the_address_of_a_deleted_service_alone_unless_its_a
             tokio::time::sleep(Duration::from_millis(200)).await;
             assert!(is_free(), "node {stale} is stale");
         }
-        // As if the nodes belonged to different clusters.
+        // As if a restore had brought the Service back.
         copy.respond("GET services/web", None);
         eventually("it is taken", async || lab.nodes[stale].addresses() == [WEB]).await;
     }
@@ -392,4 +392,42 @@ async fn a_stale_holder_gives_way_when_its_node_is_deleted() {
     let _copy = lab.assign_with_stale_node(0).await;
     lab.cluster.delete::<Node>("n1");
     lab.expect_owner(1).await;
+}
+
+#[tokio::test]
+async fn a_node_that_missed_the_withdrawal_releases_the_address_when_its_link_returns() {
+    fairlead_nft::skip_without_root!();
+    let mut lab = Lab::start(2);
+    let copy = lab.assign_with_stale_node(0).await;
+    copy.respond("GET services/web", Some(parse::<Service>("metadata: {name: web}").into_object()));
+    lab.client.shell("ip link set n1 nomaster");
+    lab.cluster.delete::<Service>("web");
+    eventually("the other sees it", async || !lab.nodes[1].namespace.shell("nft list tables").contains(TABLE)).await;
+    // Longer than a withdrawal is sent unasked.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(lab.nodes[0].addresses(), [WEB]);
+    lab.client.shell("ip link set n1 master lan");
+    eventually("the address is released", async || lab.nodes[0].held().is_empty()).await;
+}
+
+#[tokio::test]
+async fn a_node_of_a_copy_reports_the_originals_address_and_leaves_it_alone() {
+    fairlead_nft::skip_without_root!();
+    let mut lab = Lab::start(2);
+    let identify =
+        |cluster: &Cluster| cluster.create(parse::<EndpointSlice>("metadata: {name: kubernetes}\naddressType: IPv4"));
+    lab.nodes[1].stop();
+    let slice = identify(&lab.cluster);
+    lab.assign("web", WEB);
+    lab.expect_owner(0).await;
+
+    let _original = std::mem::replace(&mut lab.cluster, Cluster::new());
+    assert_ne!(identify(&lab.cluster).uid(), slice.uid());
+    lab.assign("web", WEB);
+    // Its Node is newer than the original's.
+    lab.cluster.create(node(2, "True"));
+    lab.nodes[1].start(&lab.cluster);
+    let expected = [format!("{WEB} is not announced, because a node of another cluster holds it")];
+    eventually("it is reported", async || *lab.nodes[1].problems.lock().unwrap() == expected).await;
+    lab.expect_owner(0).await;
 }

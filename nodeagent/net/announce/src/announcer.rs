@@ -167,7 +167,8 @@ impl Announcer<'_> {
 
     /// Without caches, keeps what an earlier process has announced, until any other node requests or holds it.
     async fn keep_held(&mut self) -> Result<Vec<String>> {
-        let (netlink, standing) = (Netlink::connect()?, Standing { rank: WATCHERS, priority: Priority::default() });
+        let standing = Standing { rank: WATCHERS, priority: Priority::default(), cluster: self.holder.cluster };
+        let netlink = Netlink::connect()?;
         let addresses = Addresses::read(&netlink).await?;
         let held =
             addresses.held.keys().filter_map(|address| Some((*address, addresses.subnet_of(*address)?, standing)));
@@ -187,6 +188,12 @@ impl Announcer<'_> {
             Some((address, self.load_balancer(&claim)?))
         };
         self.holder.withdrawn().filter_map(with_service).collect()
+    }
+
+    /// The highest resource version of the Nodes.
+    fn nodes_version(&self) -> u64 {
+        let all = self.nodes.lister().list();
+        all.iter().map(|node| version(node.resource_version())).fold(self.last_node_change, u64::max)
     }
 
     fn balancers(&self) -> Vec<Balancer> {
@@ -211,12 +218,13 @@ impl Announcer<'_> {
         if near.is_empty() {
             return Ok(Vec::new());
         }
+        // The version comes first, so that the ranking is at least as new.
+        let (nodes, cluster) = (self.nodes_version(), self.holder.cluster);
         let all = self.nodes.lister().list();
         let members: Vec<_> = all.iter().map(|node| Member::of(node)).collect();
-        let nodes = all.iter().map(|node| version(node.resource_version())).fold(self.last_node_change, u64::max);
         let ranked = near.into_iter().filter_map(|(balancer, at)| {
             let (rank, score) = balancer.rank(self.node, at.address, &members)?;
-            let standing = Standing { rank, priority: Priority { nodes, service: balancer.version, score } };
+            let standing = Standing { rank, priority: Priority { nodes, service: balancer.version, score }, cluster };
             (rank < WATCHERS || addresses.held.contains_key(&balancer.address)).then_some((balancer, at, standing))
         });
         let mut watched: Vec<_> = ranked.collect();
@@ -242,12 +250,16 @@ impl Announcer<'_> {
     async fn pass(&mut self) -> Result<Vec<String>> {
         let (netlink, mut problems) = (Netlink::connect()?, Vec::new());
         let addresses = Addresses::read(&netlink).await?;
+        if let Some(slice) = self.slices.lister().named("default", "kubernetes") {
+            self.holder.cluster.observe(slice.uid());
+        }
         let balancers = self.balancers();
         let open: BTreeSet<_> = balancers.iter().filter(|each| each.is_open()).map(|each| each.address).collect();
         let watched = self.watched(&netlink, &addresses, balancers, &mut problems).await?;
         let wanted: BTreeSet<_> = watched.iter().map(|(balancer, ..)| balancer.address).collect();
+        let nodes = if self.holder.is_idle() { 0 } else { self.nodes_version() };
         // An address is guarded for as long as it is watched. Without the guard none is taken or renewed.
-        self.holder.retain(&netlink, &addresses, &wanted, &open).await?;
+        self.holder.retain(&netlink, &addresses, &wanted, &open, nodes).await?;
         if !wanted.is_empty() {
             self.may_have_guard = true;
             self.guard.verify().await;

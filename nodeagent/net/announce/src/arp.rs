@@ -9,7 +9,8 @@ use std::net::Ipv4Addr;
 use nix::libc;
 use socket2::{Domain, SockAddr, SockAddrStorage, Socket, Type};
 
-use crate::election::{Message, Priority};
+use crate::election::{Message, Origin, Priority};
+use crate::identity::ClusterId;
 
 pub(crate) type HardwareAddress = [u8; 6];
 
@@ -21,8 +22,18 @@ const RECEIVE_BUFFER_BYTES: usize = 2 << 20;
 /// The most frames that one call reads.
 const FRAMES_MAX: usize = 4096;
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Frame {
+    pub(crate) sender: HardwareAddress,
+    /// The address that it is about.
+    pub(crate) address: Ipv4Addr,
+    pub(crate) message: Message,
+    /// An announcement is plain ARP, and does not carry it.
+    pub(crate) origin: Origin,
+}
+
 /// A broadcast frame.
-pub(crate) fn encode(sender: HardwareAddress, address: Ipv4Addr, message: Message) -> Vec<u8> {
+pub(crate) fn encode(Frame { sender, address, message, origin }: Frame) -> Vec<u8> {
     let source = if message == Message::Announcement { address } else { Ipv4Addr::UNSPECIFIED };
     let mut frame =
         [&[0xff; 6][..], &sender, &HEADER, &REQUEST, &sender, &source.octets(), &[0; 6], &address.octets()].concat();
@@ -36,6 +47,9 @@ pub(crate) fn encode(sender: HardwareAddress, address: Ipv4Addr, message: Messag
     };
     frame.extend(MAGIC.into_iter().chain([kind]));
     frame.extend([priority.nodes, priority.service, priority.score].into_iter().flat_map(u64::to_be_bytes));
+    frame.extend(
+        [origin.cluster.current, origin.cluster.previous, origin.tenure].into_iter().flat_map(u64::to_be_bytes),
+    );
     frame
 }
 
@@ -45,17 +59,18 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     Some(*first)
 }
 
-/// The sender of a frame, the address that it is about, and its meaning. `None` for another program's probe, and for what is not ARP.
-pub(crate) fn decode(frame: &[u8]) -> Option<(HardwareAddress, Ipv4Addr, Message)> {
+/// `None` for another program's probe, and for what is not ARP.
+pub(crate) fn decode(frame: &[u8]) -> Option<Frame> {
     let rest = &mut frame.get(12..)?.strip_prefix(&HEADER)?.get(REQUEST.len()..)?;
     let (sender, source) = (take(rest)?, Ipv4Addr::from(take::<4>(rest)?));
     let (_, target) = (take::<6>(rest)?, Ipv4Addr::from(take::<4>(rest)?));
     if !source.is_unspecified() {
-        return Some((sender, source, Message::Announcement));
+        return Some(Frame { sender, address: source, message: Message::Announcement, origin: Origin::default() });
     }
     let [kind] = take(rest).filter(|magic| *magic == MAGIC).and_then(|_| take(rest))?;
     let mut number = || take(rest).map(u64::from_be_bytes);
     let priority = Priority { nodes: number()?, service: number()?, score: number()? };
+    let origin = Origin { cluster: ClusterId { current: number()?, previous: number()? }, tenure: number()? };
     let message = match kind {
         0 => Message::Probe,
         1 => Message::Request(priority),
@@ -64,7 +79,7 @@ pub(crate) fn decode(frame: &[u8]) -> Option<(HardwareAddress, Ipv4Addr, Message
         4 => Message::Withdrawn(priority.service),
         _ => return None,
     };
-    Some((sender, target, message))
+    Some(Frame { sender, address: target, message, origin })
 }
 
 /// Sends and receives the ARP packets of one Ethernet interface.
@@ -91,12 +106,12 @@ impl Link {
         Ok(Link(socket))
     }
 
-    pub(crate) fn send(&self, sender: HardwareAddress, address: Ipv4Addr, message: Message) -> io::Result<()> {
-        self.0.send(&encode(sender, address, message)).map(drop)
+    pub(crate) fn send(&self, frame: Frame) -> io::Result<()> {
+        self.0.send(&encode(frame)).map(drop)
     }
 
     /// What has arrived since the last call.
-    pub(crate) fn receive(&self) -> impl Iterator<Item = (HardwareAddress, Ipv4Addr, Message)> {
+    pub(crate) fn receive(&self) -> impl Iterator<Item = Frame> {
         let mut frame = [0; 128];
         let next = move || (&self.0).read(&mut frame).ok().map(|length| decode(&frame[..length]));
         std::iter::from_fn(next).take(FRAMES_MAX).flatten()

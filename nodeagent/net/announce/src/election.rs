@@ -8,10 +8,14 @@
 //! - The holder probes too. Of two holders the lower releases the address, and so does one whose rival gives no priority.
 //! - A node that has seen fewer changes of the Nodes than the holder has its turn after all others.
 //! - When a Service is closed, its watchers withdraw the address. A node whose cache still has that Service then stays out.
+//! - Another cluster's priorities mean nothing here. Its holder keeps the address, and its nodes have the first turns when that one
+//!   dies. Of two clusters that both hold the address, the one that has held it longer keeps it.
 //!
 //! Probes are counted and not timed, so a pause of this process moves nothing.
 
 use std::time::Duration;
+
+use crate::identity::{ClusterId, Membership};
 
 pub(crate) const TICK: Duration = Duration::from_millis(100);
 /// How many nodes watch an address.
@@ -32,6 +36,8 @@ const SETTLED_TICKS: u32 = 5;
 const RIVAL_TICKS: u32 = 8;
 /// How many requests such a holder may ignore before it is reported. That outlasts the address of a stopped agent.
 const IGNORED_MAX: u32 = 60;
+/// How long an apiserver's confirmation outweighs withdrawals. One that is repeated is checked again sooner than that.
+const CONFIRMED_TICKS: u32 = 100;
 
 /// Decides between two nodes. The newer cache wins, so that a node which has lost the apiservers gives way.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,11 +62,20 @@ pub(crate) enum Message {
     Announcement,
 }
 
+/// What a probe says about its sender's cluster. Between the holders of two clusters, the higher one wins.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Origin {
+    /// For how many ticks the cluster's nodes have held the address.
+    pub(crate) tenure: u64,
+    pub(crate) cluster: ClusterId,
+}
+
 /// This node's position among those that may hold the address, from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Standing {
     pub(crate) rank: usize,
     pub(crate) priority: Priority,
+    pub(crate) cluster: ClusterId,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -70,6 +85,8 @@ struct Waiting {
     missed: u32,
     /// The holder's answers since it last gave its priority.
     ignored: u32,
+    /// Whether the last holder that named its cluster belongs to another one.
+    is_foreign: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -99,6 +116,10 @@ pub(crate) struct Election {
     holders_nodes: u64,
     /// The highest version in a [`Message::Withdrawn`].
     withdrawn: Option<u64>,
+    /// The ticks that are left of [`CONFIRMED_TICKS`].
+    confirmed: u32,
+    /// Passes from holder to holder. It stands still during a conflict, so that both rivals compare the same two numbers.
+    tenure: u64,
 }
 
 impl Election {
@@ -112,14 +133,24 @@ impl Election {
         self.waiting.ignored > IGNORED_MAX
     }
 
-    /// Whether this node stays out, because its cache has a Service that another node has seen closed.
+    /// Whether this node leaves the address to another cluster's holder.
+    pub(crate) fn is_foreign(&self) -> bool {
+        self.waiting.is_foreign
+    }
+
+    /// What this node sends with its messages.
+    pub(crate) fn origin(&self, own: Standing) -> Origin {
+        Origin { tenure: self.tenure, cluster: own.cluster }
+    }
+
+    /// Whether this node's cache has a Service that another node has seen closed. Without a confirmation it then stays out.
     pub(crate) fn is_withdrawn(&self, own: Standing) -> bool {
         self.withdrawn.is_some_and(|version| own.priority.service <= version)
     }
 
-    /// An apiserver has confirmed the cached Service. So the withdrawal was not about it, as that of another cluster is not.
+    /// An apiserver has confirmed the cached Service. So the withdrawal was not about it, or a restore has undone it.
     pub(crate) fn confirm(&mut self) {
-        self.withdrawn = None;
+        (self.withdrawn, self.confirmed) = (None, CONFIRMED_TICKS);
     }
 
     /// Follows the kernel, where an address outlives the agent, expires, or is removed by another program.
@@ -136,19 +167,34 @@ impl Election {
     }
 
     /// Takes a message of another machine.
-    pub(crate) fn hear(&mut self, message: Message, own: Standing) {
+    pub(crate) fn hear(&mut self, message: Message, origin: Origin, own: Standing) {
         let is_from_holder = matches!(message, Message::Holding(_) | Message::Announcement);
+        let sender = own.cluster.classify(origin.cluster);
         self.has_heard = true;
-        match message {
-            Message::Holding(other) => self.holders_nodes = other.nodes,
-            Message::Withdrawn(version) => self.withdrawn = self.withdrawn.max(Some(version)),
+        if sender != Membership::Own && !is_from_holder {
+            return;
+        }
+        let mut is_foreign = self.waiting.is_foreign;
+        match (message, sender) {
+            (Message::Holding(other), Membership::Own) => {
+                (self.holders_nodes, self.tenure, is_foreign) = (other.nodes, self.tenure.max(origin.tenure), false);
+            }
+            (Message::Holding(_), Membership::Foreign) if !self.is_holding() => (self.tenure, is_foreign) = (0, true),
+            (Message::Withdrawn(version), _) => self.withdrawn = self.withdrawn.max(Some(version)),
             _ => {}
         }
+        let is_outranked = match (message, sender) {
+            // The rival ignores the priority of a node without an identity.
+            (Message::Holding(_), _) if origin.cluster.is_known() && !own.cluster.is_known() => true,
+            (Message::Request(other) | Message::Holding(other), Membership::Own) => other > own.priority,
+            (Message::Holding(_), Membership::Foreign) => origin > self.origin(own),
+            _ => false,
+        };
         let Some(holding) = &mut self.holding else {
             let is_ignored = message == Message::Announcement && own.rank == 0;
             let ignored = if is_ignored { self.waiting.ignored.saturating_add(1) } else { 0 };
             match message {
-                _ if is_from_holder => self.waiting = Waiting { quiet: Some(0), missed: 0, ignored },
+                _ if is_from_holder => self.waiting = Waiting { quiet: Some(0), missed: 0, ignored, is_foreign },
                 Message::Released => self.waiting = Waiting::default(),
                 // The first in rank is alive, and takes the address if it is free.
                 Message::Request(_) if own.rank > 0 => self.waiting.missed = 0,
@@ -156,9 +202,7 @@ impl Election {
             }
             return;
         };
-        if let Message::Request(other) | Message::Holding(other) = message {
-            holding.must_release |= other > own.priority;
-        }
+        holding.must_release |= is_outranked;
         if is_from_holder {
             let earlier = holding.conflict.filter(|_| message == Message::Announcement);
             let anonymous = earlier.map_or(0, |conflict| conflict.anonymous);
@@ -169,7 +213,8 @@ impl Election {
 
     /// Pass on all that was heard before. Afterwards, make the kernel follow [`Election::is_holding`] and send the message.
     pub(crate) fn tick(&mut self, own: Standing) -> Option<Message> {
-        if self.is_withdrawn(own) {
+        self.confirmed = self.confirmed.saturating_sub(1);
+        if self.is_withdrawn(own) && self.confirmed == 0 {
             self.waiting = Waiting::default();
             return self.holding.take().map(|_| Message::Released);
         }
@@ -194,7 +239,7 @@ impl Election {
             // Clients may have learned the rival's hardware address.
             (holding.conflict, holding.announcements, holding.ticks) = (None, ANNOUNCEMENTS, 0);
         }
-        self.holders_nodes = 0;
+        (self.holders_nodes, self.tenure) = (0, self.tenure.saturating_add(1));
         holding.ticks = (holding.ticks + 1) % HEARTBEAT_TICKS;
         match holding.ticks {
             1 => Some(Message::Holding(own.priority)),
@@ -208,8 +253,10 @@ impl Election {
     }
 
     /// The rank, unless this node's cache is behind. It would forward to old endpoints, and may itself be no longer ready.
+    /// Another cluster's address is taken only after all turns of that cluster's nodes.
     fn turn(&self, own: Standing) -> usize {
-        if own.priority.nodes < self.holders_nodes { own.rank + WATCHERS } else { own.rank }
+        let rounds = if self.waiting.is_foreign { 2 } else { usize::from(own.priority.nodes < self.holders_nodes) };
+        own.rank + rounds * WATCHERS
     }
 
     fn has_waited_enough(&self, turn: usize) -> bool {

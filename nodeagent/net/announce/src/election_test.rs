@@ -6,10 +6,13 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::arp;
-use crate::election::{Election, Message, Priority, Standing};
+use crate::arp::{self, Frame};
+use crate::election::{Election, Message, Origin, Priority, Standing};
+use crate::identity::ClusterId;
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 52);
+const ORIGINAL: ClusterId = ClusterId { current: 1, previous: 0 };
+const COPY: ClusterId = ClusterId { current: 2, previous: 0 };
 const SEEDS: u64 = 50;
 /// In ticks.
 const SECOND: u32 = 10;
@@ -31,6 +34,7 @@ struct Node {
     /// `None` if its cache says that it may not hold the address.
     rank: Option<usize>,
     version: u64,
+    cluster: ClusterId,
     is_held: bool,
     /// Frames pass only between nodes on the same side.
     side: usize,
@@ -55,6 +59,7 @@ impl Link {
             election: Election::default(),
             rank: Some(rank),
             version: 1,
+            cluster: ORIGINAL,
             is_held: false,
             side: 0,
             paused: 0,
@@ -73,9 +78,12 @@ impl Link {
     }
 
     fn deliver(&mut self, from: usize, to: usize, message: Message) -> bool {
+        let Node { election, cluster, .. } = &self.nodes[from];
+        let origin = election.origin(Standing { rank: 0, priority: Priority::default(), cluster: *cluster });
+        let frame = Frame { sender: [0; 6], address: ADDRESS, message, origin };
         let (side, node) = (self.nodes[from].side, &mut self.nodes[to]);
         let arrives = node.side == side && node.agent != Agent::Dead && !self.random.random_bool(0.02);
-        node.inbox.extend((arrives && node.agent == Agent::Running).then(|| arp::encode([0; 6], ADDRESS, message)));
+        node.inbox.extend((arrives && node.agent == Agent::Running).then(|| arp::encode(frame)));
         arrives
     }
 
@@ -106,11 +114,11 @@ impl Link {
                 std::mem::take(&mut node.is_held).then_some(Message::Released)
             }
             (Agent::Running, Some(rank)) => {
-                let own =
-                    Standing { rank, priority: Priority { nodes: node.version, service: 0, score: !(at as u64) } };
+                let priority = Priority { nodes: node.version, service: 0, score: !(at as u64) };
+                let own = Standing { rank, priority, cluster: node.cluster };
                 node.election.observe(node.is_held);
-                for (.., message) in node.inbox.drain(..).filter_map(|frame| arp::decode(&frame)) {
-                    node.election.hear(message, own);
+                for Frame { message, origin, .. } in node.inbox.drain(..).filter_map(|frame| arp::decode(&frame)) {
+                    node.election.hear(message, origin, own);
                 }
                 let message = node.election.tick(own);
                 node.is_held = node.election.is_holding();
@@ -138,6 +146,15 @@ impl Link {
             self.nodes[at].rank = at.checked_sub(usize::from(!is_ready));
             self.nodes[at].version = 2 + u64::from(is_ready);
         }
+    }
+
+    /// Restarts the last node as the only one of a restored copy, whose resource versions are higher.
+    fn start_copy(&mut self, side: usize) -> usize {
+        let at = self.nodes.len() - 1;
+        let node = &mut self.nodes[at];
+        (node.election, node.inbox) = Default::default();
+        (node.cluster, node.rank, node.version, node.side) = (COPY, Some(0), 1 << 50, side);
+        at
     }
 
     #[track_caller]
@@ -251,7 +268,9 @@ fn a_node_with_a_stale_cache_stands_in_only_after_the_others() {
 
 #[test]
 fn a_withdrawal_stops_a_stale_holder_and_stale_watchers_until_their_service_is_newer() {
-    let standing = |rank, service| Standing { rank, priority: Priority { service, ..Priority::default() } };
+    let standing =
+        |rank, service| Standing { rank, priority: Priority { service, ..Priority::default() }, cluster: ORIGINAL };
+    let origin = Origin { tenure: 0, cluster: ORIGINAL };
     let holds = |election: &mut Election, own| {
         (0..10 * SECOND).for_each(|_| _ = election.tick(own));
         election.is_holding()
@@ -259,11 +278,24 @@ fn a_withdrawal_stops_a_stale_holder_and_stale_watchers_until_their_service_is_n
     for (rank, is_held) in [(0, true), (0, false), (1, false)] {
         let (mut election, own) = (Election::default(), standing(rank, 7));
         election.observe(is_held);
-        election.hear(Message::Withdrawn(7), own);
+        election.hear(Message::Withdrawn(7), origin, own);
         // The address may go to another Service meanwhile, whose holder dies.
-        election.hear(Message::Holding(Priority::default()), own);
+        election.hear(Message::Holding(Priority::default()), origin, own);
         assert!(!holds(&mut election, own), "rank {rank}");
         assert!(holds(&mut election, standing(rank, 8)), "rank {rank}");
+    }
+}
+
+#[test]
+fn a_repeated_withdrawal_stops_a_holder_only_when_its_apiserver_no_longer_confirms_the_service() {
+    let own = Standing { rank: 0, priority: Priority::default(), cluster: ORIGINAL };
+    let mut election = Election::default();
+    election.observe(true);
+    for (seconds, stays) in [(4, true), (4, true), (4, true), (10, false)] {
+        election.confirm();
+        election.hear(Message::Withdrawn(7), Origin { tenure: 0, cluster: ORIGINAL }, own);
+        (0..seconds * SECOND).for_each(|_| _ = election.tick(own));
+        assert_eq!((election.is_holding(), election.is_withdrawn(own)), (stays, true));
     }
 }
 
@@ -290,11 +322,75 @@ fn no_node_stands_in_on_a_link_that_passes_no_arp_between_nodes() {
 }
 
 #[test]
+fn a_copy_gets_the_address_only_when_the_original_has_no_node_left() {
+    for seed in 0..SEEDS {
+        let mut link = Link::new(seed, &[Agent::Running; 3]);
+        let copy = link.start_copy(0);
+        for holder in [0, 1] {
+            assert_eq!(link.run(10 * SECOND), 1, "seed {seed}");
+            link.expect(holder, seed);
+            assert!(link.nodes[copy].election.is_foreign(), "seed {seed}");
+            link.nodes[holder].agent = Agent::Dead;
+        }
+        link.run(7 * SECOND);
+        link.expect(copy, seed);
+    }
+}
+
+#[test]
+fn of_two_clusters_the_one_that_held_the_address_first_keeps_it_even_on_another_node() {
+    for seed in 0..SEEDS {
+        let mut link = Link::new(seed, &[Agent::Running; 3]);
+        link.run(10 * SECOND);
+        let copy = link.start_copy(1);
+        link.nodes[0].agent = Agent::Dead;
+        link.run(5 * SECOND);
+        assert_eq!(link.holders(), [1, copy], "seed {seed}");
+        link.nodes[copy].side = 0;
+        link.run(4 * SECOND);
+        link.expect(1, seed);
+    }
+}
+
+#[test]
+fn two_clusters_that_took_the_address_at_about_the_same_time_end_with_one_holder() {
+    for seed in 0..SEEDS {
+        let mut link = Link::new(seed, &[Agent::Running; 2]);
+        (link.nodes[0].election, link.nodes[0].is_held) = Default::default();
+        let copy = link.start_copy(1);
+        link.nodes[copy].paused = (seed % 4) as u32;
+        assert_eq!(link.run(3 * SECOND), 2, "seed {seed}");
+        link.nodes[copy].side = 0;
+        link.run(4 * SECOND);
+        assert_eq!(link.holders().len(), 1, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_holder_obeys_only_its_own_cluster() {
+    let own = Standing { rank: 0, priority: Priority::default(), cluster: ORIGINAL };
+    let higher = Priority { nodes: 9, service: 9, score: 9 };
+    let restored = ClusterId { previous: ORIGINAL.current, ..COPY };
+    for message in [Message::Request(higher), Message::Holding(higher), Message::Withdrawn(9)] {
+        for (cluster, stays) in [(ORIGINAL, false), (restored, false), (COPY, true), (ClusterId::default(), true)] {
+            let mut election = Election::default();
+            election.observe(true);
+            election.tick(own);
+            election.hear(message, Origin { tenure: 0, cluster }, own);
+            election.tick(own);
+            assert_eq!(election.is_holding(), stays, "{message:?} from {cluster:?}");
+        }
+    }
+}
+
+#[test]
 fn the_format_of_a_frame_is_fixed_and_a_cut_one_is_ignored() {
-    let frame = arp::encode([2; 6], ADDRESS, Message::Holding(Priority { nodes: 3, service: 4, score: 5 }));
+    let message = Message::Holding(Priority { nodes: 3, service: 4, score: 5 });
+    let origin = Origin { cluster: ClusterId { current: 6, previous: 7 }, tenure: 8 };
+    let frame = arp::encode(Frame { sender: [2; 6], address: ADDRESS, message, origin });
     let hex = String::from_iter(frame.iter().map(|byte| format!("{byte:02x}")));
     let packet = "ffffffffffff0202020202020806000108000604000102020202020200000000000000000000c0000234";
-    assert_eq!(hex, format!("{packet}464c443102{:016}{:016}{:016}", 3, 4, 5));
+    assert_eq!(hex, format!("{packet}464c443102{}", [3, 4, 5, 6, 7, 8].map(|n| format!("{n:016}")).concat()));
     assert!((0..frame.len()).all(|length| arp::decode(&frame[..length]).is_none()));
     crate::fuzz_arp(&frame);
 }

@@ -7,12 +7,11 @@ use std::net::Ipv4Addr;
 use fairlead_cni::netlink::Netlink;
 use fairlead_cni::{During as _, Result};
 
-use crate::arp::{HardwareAddress, Link};
-use crate::election::{Election, Message, Standing};
+use crate::arp::{Frame, HardwareAddress, Link};
+use crate::election::{Election, Message, Origin, Standing};
+use crate::identity::ClusterId;
 use crate::kernel::{self, Addresses, Attachment, RENEW_BELOW_SECONDS};
-
-/// In how many ticks a withdrawal is sent, because a frame can be lost.
-const WITHDRAWALS: u32 = 10;
+use crate::withdrawals::Withdrawals;
 
 #[derive(Debug)]
 struct Watched {
@@ -23,17 +22,11 @@ struct Watched {
     election: Election,
 }
 
-#[derive(Debug)]
-struct Withdrawal {
-    interface: u32,
-    version: u64,
-    remaining: u32,
-}
-
 #[derive(Debug, Default)]
 pub(crate) struct Holder {
     watched: BTreeMap<Ipv4Addr, Watched>,
-    withdrawals: BTreeMap<Ipv4Addr, Withdrawal>,
+    withdrawals: Withdrawals,
+    pub(crate) cluster: ClusterId,
     /// By the interface's index. One that is not Ethernet has none, and there the first in rank hears no other holder.
     links: BTreeMap<u32, Link>,
     hardware: BTreeMap<u32, HardwareAddress>,
@@ -56,41 +49,42 @@ impl Holder {
 
     /// Ends all elections, and leaves the kernel as it is.
     pub(crate) fn suspend(&mut self) {
-        *self = Holder::default();
+        self.watched.clear();
     }
 
     /// Ends the elections of the addresses that are not wanted, and releases those. It withdraws them unless they are `open`,
-    /// which means that another node may hold them.
+    /// which means that another node may hold them. `nodes` is the highest resource version of the Nodes.
     pub(crate) async fn retain(
         &mut self,
         netlink: &Netlink,
         kernel: &Addresses,
         wanted: &BTreeSet<Ipv4Addr>,
         open: &BTreeSet<Ipv4Addr>,
+        nodes: u64,
     ) -> Result<()> {
         for (address, &Watched { interface, version, .. }) in self.watched.iter().filter(|it| !open.contains(it.0)) {
-            self.withdrawals.insert(*address, Withdrawal { interface, version, remaining: WITHDRAWALS });
+            self.withdrawals.insert(*address, interface, version);
         }
+        self.withdrawals.update(open, nodes);
         self.send_withdrawals();
         for address in kernel.held.keys().filter(|address| !wanted.contains(address)) {
             release(netlink, *address).await?;
             self.send(*address, Message::Released);
         }
         self.watched.retain(|address, _| wanted.contains(address));
-        let used = self.watched.values().map(|it| it.interface).chain(self.withdrawals.values().map(|it| it.interface));
+        let used = self.watched.values().map(|it| it.interface).chain(self.withdrawals.interfaces());
         let used: BTreeSet<_> = used.collect();
         self.links.retain(|index, _| used.contains(index));
         Ok(())
     }
 
     fn send_withdrawals(&mut self) {
-        self.withdrawals.retain(|address, Withdrawal { interface, version, remaining }| {
-            if let Some((link, sender)) = self.links.get(interface).zip(self.hardware.get(interface)) {
-                drop(link.send(*sender, *address, Message::Withdrawn(*version)));
+        let origin = Origin { tenure: 0, cluster: self.cluster };
+        for (interface, address, message) in self.withdrawals.tick() {
+            if let Some((link, &sender)) = self.links.get(&interface).zip(self.hardware.get(&interface)) {
+                drop(link.send(Frame { sender, address, message, origin }));
             }
-            *remaining -= 1;
-            *remaining > 0
-        });
+        }
     }
 
     /// Starts or updates elections, and renews the addresses that are held. Returns the problems of single addresses.
@@ -115,7 +109,9 @@ impl Holder {
                 self.watched.remove(&address).map(|watched| (watched.election, watched.version)).unwrap_or_default();
             let version = version.max(standing.priority.service);
             election.observe(kernel.held.contains_key(&address));
-            if election.is_blocked() {
+            if election.is_foreign() && standing.rank == 0 {
+                problems.push(format!("{address} is not announced, because a node of another cluster holds it"));
+            } else if election.is_blocked() {
                 problems.push(format!(
                     "{address} is not announced by this node, because another machine answers ARP for it"
                 ));
@@ -131,9 +127,9 @@ impl Holder {
     }
 
     fn send(&mut self, address: Ipv4Addr, message: Message) {
-        let Some(Watched { interface, election, .. }) = self.watched.get_mut(&address) else { return };
+        let Some(Watched { interface, election, standing, .. }) = self.watched.get_mut(&address) else { return };
         if let Some((link, sender)) = self.links.get(interface).zip(self.hardware.get(interface))
-            && link.send(*sender, address, message).is_err()
+            && link.send(Frame { sender: *sender, address, message, origin: election.origin(*standing) }).is_err()
         {
             election.failed_to_send();
         }
@@ -141,17 +137,19 @@ impl Holder {
 
     /// One tick of all elections. After a failure, [`Holder::watch`] makes them follow the kernel again.
     pub(crate) async fn tick(&mut self) -> Result<()> {
-        self.send_withdrawals();
         for (index, link) in &self.links {
-            for (sender, address, message) in link.receive() {
+            for Frame { sender, address, message, origin } in link.receive() {
                 // Another interface of this node may be on the same link, and answer too.
-                if let Some(watched) = self.watched.get_mut(&address).filter(|watched| watched.interface == *index)
-                    && !self.hardware.values().any(|own| *own == sender)
-                {
-                    watched.election.hear(message, watched.standing);
+                if self.hardware.values().any(|own| *own == sender) {
+                    continue;
+                }
+                self.withdrawals.hear(address, *index, message, self.cluster.classify(origin.cluster));
+                if let Some(watched) = self.watched.get_mut(&address).filter(|watched| watched.interface == *index) {
+                    watched.election.hear(message, origin, watched.standing);
                 }
             }
         }
+        self.send_withdrawals();
         let (mut outgoing, mut netlink) = (Vec::new(), None);
         for (&address, Watched { standing, election, .. }) in &mut self.watched {
             let was_holding = election.is_holding();

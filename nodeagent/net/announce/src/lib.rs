@@ -13,8 +13,10 @@ mod election;
 mod election_test;
 mod guard;
 mod holder;
+mod identity;
 mod kernel;
 mod owner;
+mod withdrawals;
 
 pub use announcer::run;
 pub use kernel::remove_addresses;
@@ -26,7 +28,7 @@ pub const TABLE: &str = "fairlead-announce";
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub fn fuzz_arp(bytes: &[u8]) {
-    if let Some((sender, address, message)) = arp::decode(bytes) {
-        assert_eq!(arp::decode(&arp::encode(sender, address, message)), Some((sender, address, message)));
+    if let Some(frame) = arp::decode(bytes) {
+        assert_eq!(arp::decode(&arp::encode(frame)), Some(frame));
     }
 }

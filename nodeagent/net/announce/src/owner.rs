@@ -30,15 +30,18 @@ impl Member {
     }
 
     /// The node with the highest score owns an address, so a node that comes or goes moves no address between others.
-    /// It is FNV-1a with SplitMix64's finalizer, and must not change: nodes of different versions have to agree.
     fn score(&self, address: Ipv4Addr) -> u64 {
-        let bytes = self.name.bytes().chain(address.octets());
-        let hash =
-            bytes.fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
-        let hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        hash ^ (hash >> 31)
+        hash(self.name.bytes().chain(address.octets()))
     }
+}
+
+/// FNV-1a with SplitMix64's finalizer. It must not change: nodes of different versions have to agree.
+pub(crate) fn hash(bytes: impl Iterator<Item = u8>) -> u64 {
+    let hash =
+        bytes.fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
+    let hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    hash ^ (hash >> 31)
 }
 
 /// An address that the bare-metal provider has given to a Service.
