@@ -28,6 +28,7 @@ use super::way::Way;
 use super::{append, snapshot};
 use crate::member::Seats;
 use crate::raft::base::ballot::Ballot;
+use crate::raft::base::consensus::MemberId;
 use crate::raft::base::timing::Timing;
 use crate::raft::base::types::{
     AppendError, AppendRequest, AppendResult, Peer, TransferRequest, TypeConfig, Vote, VoteRequest, VoteResponse,
@@ -397,7 +398,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         let since = self.client.contact.appends();
         if self.regular && since.is_some_and(|since| since > LATE_INTERVALS * self.timing.heartbeat) {
             self.exporter.metrics().server.heartbeat_send_failures_total.inc();
-            let (peer, gap_ms) = (crate::raft::MemberId(self.client.target), since.map(|it| it.as_millis() as u64));
+            let (peer, gap_ms) = (MemberId(self.client.target), since.map(|it| it.as_millis() as u64));
             tracing::debug!(target: "raft", %peer, gap_ms, "sending a heartbeat late; this member lacks CPU time or was paused");
         }
         let (mut raft, deadline, (prev, last)) =
