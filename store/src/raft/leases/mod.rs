@@ -178,10 +178,8 @@ impl Leases {
             }
         };
         let extension = || self.replica.leaders_time_for_deletes();
-        timeout_with_extension(self.replica.timing.budget, extension, std::pin::pin!(ask)).await.map_err(|_| match self
-            .leadership
-            .live_leader()
-        {
+        let answer = timeout_with_extension(self.replica.timing.budget, extension, std::pin::pin!(ask)).await;
+        answer.map_err(|_| match self.leadership.live_leader() {
             None => Unserved::NoLeader,
             Some(_) => self.leadership.timed_out(before),
         })
