@@ -23,7 +23,7 @@ OVERRIDES = ("FAIRLEAD_PLANTED", "FAIRLEAD_QUICK", "FAIRLEAD_SEED", "SIMULATION_
 
 def chaos(name, pattern, arguments=None, seeds=1, **options):
     command = f'"$FAIRLEAD_BIN" chaos run --out "$OUT" --seed $SEED {arguments or name}'
-    return Step(name, command, pattern, seeds, alone=name == "overload", **options)
+    return Step(name, command, pattern, seeds, **options)
 
 
 def proof(name, summary, pattern, details=None, **options):
@@ -48,10 +48,10 @@ def table():
         del os.environ[name]
     listing = subprocess.check_output([os.environ["FAIRLEAD_BIN"], "chaos", "list"], text=True)
 
-    def scenarios(pattern, *profiles):
+    def scenarios(pattern, *profiles, **options):
         names = [name for profile in profiles for name in re.search(rf"^  {profile} .*: (.*)", listing, re.M)[1].split()]
         # Two have rows of their own, and the last of `smoke` is not the store's.
-        return [chaos(name, pattern) for name in dict.fromkeys(names) if name not in ("archive", "overload", "plane-short")]
+        return [chaos(name, pattern, **options) for name in dict.fromkeys(names) if name not in ("archive", "overload", "plane-short")]
 
     return [
         proof("failover", "no acknowledged put lost, and no gap of 4 s", r"failover fairlead +Mute ", page.failover, alone=True),
@@ -103,7 +103,10 @@ def table():
         Row("soak", STORE_RUNS, [chaos("soak", STORE_RUN, "soak --for 5m", seeds=100)]),
         Row("archive", STORE_RUNS, [chaos("archive", STORE_RUN)]),
         proof("checkers", "{cpu:.1f} s of CPU for {count} seeds together", r"\((?P<cpu>[\d.]+) s of CPU\)"),
-        Row("overload", PLANE_RUNS, [chaos("overload", PLANE_RUN)]),
+        Row("overload", PLANE_RUNS, [chaos("overload", PLANE_RUN, alone=True)]),
+        # Their guarantees have deadlines, or count elections.
+        Row("sick-members", STORE_RUNS, scenarios(STORE_RUN, "sick-members", alone=True)),
+        Row("kernel-faults", STORE_RUNS, scenarios(STORE_RUN, "kernel-faults", alone=True)),
         Row("incidents", STORE_RUNS, scenarios(STORE_RUN, "incidents")),
         Row("chaos", STORE_RUNS, scenarios(STORE_RUN, "smoke", "pr", "operator", "rest")),
         Row("plane", PLANE_RUNS, scenarios(PLANE_RUN, "listwatch", "election", "plane", "containers")),

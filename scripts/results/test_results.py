@@ -147,6 +147,15 @@ class Proof(unittest.TestCase):
         self.assertIn("is not a build of", self.prove(1, PROOF_DIR=self.out / "new"))
         self.assertEqual((self.results(), self.ran()), (["5 writes"], "a"))
 
+    def test_a_new_chart_is_no_change_of_the_code(self):
+        self.given(a=PASS)
+        (self.tree / "docs/images").mkdir()
+        (self.tree / "docs/images/performance.svg").touch()
+        self.prove(0)
+        self.commit()
+        self.prove(0)
+        self.assertEqual((self.results(), self.ran()), (["5 writes"], "a"))
+
     def test_the_real_rows_renew_the_whole_page_except_those_that_run_apart(self):
         shutil.copy(TOP / "docs/reliability.md", self.page)
         self.build()
