@@ -1,4 +1,6 @@
 # docs/cluster/setup.md: three servers and an agent; an interrupted join, a lost server, its replacement, a repair and a restore.
+. "$TESTS/application.sh"
+KUBECTL=1
 readonly MEMBERS='etcdctl member list | cut -d, -f3,6 | sort' JOIN='fairlead server --server'
 first_server
 profile[1]+=$'\n'$(manual cluster/setup.md store.env | head -n 1)
@@ -67,29 +69,38 @@ eventually prints 1 "$MEMBERS" 'n1, false n2, false n3, false'
 on 1 'ls /var/lib/fairlead/server/backups | grep -v rev1.db' >/dev/null
 
 step 'a backup, and its restore on an empty machine'
+deploy_application notes n2
+eventually on 1 "kubectl exec deployment/notes -- busybox sh -c 'echo kept >/www/note'"
 on 1 "kubectl create configmap saved; $(manual cluster/setup.md 'snapshot save'); kubectl create configmap later" &>backup.log
-for machine in 1 2 3; do power_off $machine; done
-rm -r n[123]/var/lib/*
-profile_of_server=${profile[1]}
+# n2 keeps its data and its pods.
+stop 2
+for machine in 1 3; do power_off $machine; done
+rm -r n[13]/var/lib/*
 profile=()
 boot 1
 restore_began=$(date +%s)
 on 1 "$(manual runbooks/restore-cluster.md --restore-keys)" &>>backup.log
 start_node 1 'fairlead server'
 logs 1 'the server is ready'
-profile[1]=$profile_of_server
+profile[1]=$(manual runbooks/restore-cluster.md 'export KUBECONFIG' | grep ^export)$'\n'$(manual cluster/setup.md store.env | head -n 1)
 prints 1 'kubectl get configmaps -o name' 'configmap/kube-root-ca.crt configmap/saved'
 restored=$(on 1 "kubectl get --raw /api/v1/namespaces/default/configmaps | grep -o 'resourceVersion\":\"[0-9]*' | sed -n '1s/.*\"//p'")
 ((restored / 1000000 >= restore_began))
 runs_on_agent after-the-restore
 
-step 'a server that joins again, and is then removed'
-on 1 'kubectl delete node n2' >/dev/null
-boot 2
+step 'an old server joins again with its volumes, and is then removed'
+on 1 "$(manual runbooks/restore-cluster.md 'delete node')" >/dev/null
+on 2 "$(manual runbooks/restore-cluster.md server.old)" &>reset.log
+grep -q 'Removed [1-9][0-9]* pods' reset.log
+set_address 2 10.0.0.2
 # With two members, the quorum needs this server's store, although its scheduler cannot start.
 start_node 2 "$(manual cluster/setup.md "$JOIN")" --scheduler-arg=--kubeconfig=/absent
 logs 2 'the server is ready'
 logs 2 '"pause":"3.2s"'
+eventually prints 1 'kubectl exec deployment/notes -- busybox cat /www/note' kept
+eventually prints 1 "$READY_NODES" 'n1 n2 n4'
+eventually on 1 "$(manual runbooks/restore-cluster.md 'fairlead doctor')"
+grep -q '2 of 2 voting members have a leader' attempt.out
 eventually on 1 'etcdctl member remove $(etcdctl member list | grep n2 | cut -d, -f1)'
 logs 2 'this server has been removed'
 exits_with 2 1
