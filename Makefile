@@ -41,7 +41,7 @@ scripts/configure-cargo.sh "$(CARGO_TARGET_DIR)"
 . scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
 endef
 
-.PHONY: help setup demo test store-demo store-test test-all conformance machines vm network ingress opensearch s3 trial patroni move back compose helm kubeadm kube-storage lint compat store bench-store large build pgo dist distcheck verify fix proof fuzz
+.PHONY: help setup demo test store-demo store-test test-all conformance machines vm network ingress opensearch s3 trial patroni move back compose helm kubeadm kube-storage lint compat store bench-store large build pgo dist distcheck verify fix proof performance fuzz
 
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
@@ -244,6 +244,10 @@ fix: ## let the tools repair format and lints
 proof: ## write the results of docs/reliability.md, in two hours after the builds; resumes. PROOF=names runs those at full length instead
 	@$(call prepare,proof,release)
 	scripts/proof.sh $(PROOF)
+
+performance: ## write the figures of docs/performance.md, in 90 minutes after the build, as root; resumes. ETCD=PATH of etcd 3.5, FAIRLEAD_BIN=FILE skips the build
+	@scripts/setup.sh performance
+	exec python3 -B scripts/performance/main.py --etcd "$(or $(ETCD),etcd)" $(ARGS)
 
 fuzz: ## every fuzz target, FUZZ_SECONDS (600) of CPU each; FUZZ=name runs one
 	@scripts/setup.sh test

@@ -3,8 +3,8 @@
 #
 # Each need is found by what is used (a program, a header), so that other ways of installing count too. Installs with apt
 # as root, or through a password-less sudo; otherwise says what is missing. Never installs a Rust toolchain: that choice
-# is yours. Usage: scripts/setup.sh [store|store-demo|store-test|build|compat|dist|test|conformance|machines|opensearch|s3|proof|vm|distcheck|compose|helm|kubeadm|patroni]   (each after store-test includes build;
-# proof, vm and distcheck include test, the default; patroni is what scripts/patroni.sh runs, and nothing else)
+# is yours. Usage: scripts/setup.sh [store|store-demo|store-test|build|compat|dist|test|conformance|machines|opensearch|s3|proof|performance|vm|distcheck|compose|helm|kubeadm|patroni]   (each after store-test includes build;
+# proof, performance, vm and distcheck include test, the default; patroni is what scripts/patroni.sh runs, and nothing else)
 set -euo pipefail
 
 readonly what=${1:-test}
@@ -117,7 +117,9 @@ find_missing() {
     [ "$what" != machines ] || has prometheus-node-exporter || need prometheus-node-exporter
     [ "$what" != kubeadm ] || /usr/bin/python3 -c 'import yaml' 2>/dev/null || need python3-yaml
     [ "$what" != proof ] || has jq || need jq
-    [[ $what != machines && $what != distcheck ]] || [ -x /usr/sbin/dnsmasq ] || need dnsmasq-base
+    [ "$what" != performance ] || has dnsperf || need dnsperf
+    [ "$what" != performance ] || has wrk || need wrk
+    [[ $what != machines && $what != distcheck && $what != performance ]] || [ -x /usr/sbin/dnsmasq ] || need dnsmasq-base
     [ "$what" != machines ] || has dbus-daemon || need dbus-daemon
     if [ "$what" = distcheck ]; then
         has systemd-analyze || need systemd

@@ -5,6 +5,7 @@
 //! under a second. Each failure lists all offenders and says what to do.
 
 mod manual;
+mod performance;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
