@@ -119,11 +119,12 @@ class Plan(unittest.TestCase):
             self.assertEqual({workload for name, workload in asked if name == step.name} - selected, set())
 
 
-# Notes its first argument after `bench`. `stop` interrupts the runner once, and `absent` lacks a program.
+# Notes its first argument after `bench`. `stop` interrupts the runner once, `absent` lacks a program, and `hung` does not end.
 STAND_IN = """\
 #!/bin/sh
 echo "$2" >>calls
 [ "$2" != absent ] || exit 4
+[ "$2" != hung ] || exec sleep 30
 if [ "$2" = stop ] && [ ! -e stopped ]; then touch stopped; kill -TERM $PPID; exec sleep 30; fi
 echo '{"rows": []}' >"$4"
 """
@@ -159,6 +160,16 @@ class Resuming(unittest.TestCase):
 
     def test_a_step_that_lacked_a_program_is_tried_again(self):
         self.assertEqual([self.start(["absent"]) for _ in range(2)], [["absent"]] * 2)
+
+    def test_a_stopped_attempt_does_not_inherit_the_report_of_an_earlier_one(self):
+        step = steps.Step("hung", 1, ("hung",))
+        (self.directory / "hung.json").write_text("{}")
+        runner = main.Runner(main.parse(["--quick", str(self.directory)]), self.directory, "")
+        with runner.lock:
+            runner.measure(step, 0.1)
+        run = main.Run({"hung": step}, VERSIONS)
+        runner.collect(run)
+        self.assertEqual((run.endings, run.reports), ({"hung": "was stopped at its time limit"}, {}))
 
     def test_the_limit_counts_earlier_starts(self):
         self.start(["first"])
