@@ -172,6 +172,9 @@ async fn serve(
             data.write_json(CLUSTER, secrets)?;
         }
         let secrets = &keyring.catch_up().await?;
+        if let Some(datastore) = datastore {
+            datastore::former_servers::remove(datastore, state, secrets).await?;
+        }
         supervisor.start(Component::Apiserver, flags::apiserver(data, state, secrets, options), give_up);
         let url = https(state.address, APISERVER_PORT);
         let publication = Publication::begin(&admin, secrets, &own, (&state.name, &url)).await?;

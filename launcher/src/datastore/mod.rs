@@ -1,10 +1,12 @@
 //! A store that the operator runs, ours or etcd, in place of the embedded one.
 //!
 //! A cluster claims the store with one key, and its data directories record that claim. So a store is known by its content, and may
-//! get other members or addresses, or be restored. Nothing here changes its members, or touches a key outside `/fairlead/`.
+//! get other members or addresses, or be restored. Nothing here changes its members, and only [`former_servers`] changes a key
+//! outside `/fairlead/`.
 
 mod claim;
 mod directory;
+pub(crate) mod former_servers;
 pub(crate) mod options;
 pub(crate) mod registration;
 pub(crate) mod server;

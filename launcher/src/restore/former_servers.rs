@@ -23,8 +23,8 @@ pub(super) fn schedule_removal(data: &DataDir) -> Result<()> {
     crate::server_list::reset(data)
 }
 
-/// The apiserver creates all of them again.
-fn deletions(prefix: &str) -> [pb::DeleteRangeRequest; 3] {
+/// The apiservers' entries, the Endpoints and the EndpointSlice. The apiserver creates all of them again.
+pub(crate) fn deletions(prefix: &str) -> [pb::DeleteRangeRequest; 3] {
     let prefix = format!("/{}/", prefix.trim_matches('/'));
     [
         kv::delete_prefix(format!("{prefix}masterleases/")),

@@ -54,6 +54,16 @@ start 5 'fairlead snapshot restore copy.db --data-dir copy; exec fairlead store 
 logs 5 'ready to serve client requests'
 mkdir outdated
 cp n3/var/lib/fairlead/server/cluster.json outdated
+# Keeps the original's entries from expiring before the copy's server has started.
+on 5 'export ETCDCTL_ENDPOINTS=http://$IP:2379
+    for lease in $(etcdctl lease list | tail -n +2); do timeout 60 etcdctl lease keep-alive $lease &>/dev/null & done'
+prints 5 'etcdctl --endpoints $IP:2379 get --prefix --keys-only /registry/masterleases/ | grep -c .' 2
+boot 6
+start 6 "$SERVER --datastore-endpoint 10.0.0.5:2379 --token-file server-token"
+logs 6 'the server is ready'
+listed=$(on 6 'kubectl --kubeconfig /var/lib/fairlead/server/admin.kubeconfig get endpoints,endpointslices -o yaml' 2>>rotation.log)
+! grep -qw '10.0.0.[34]' <<<"$listed" || fail 'the Service kubernetes of the copy leads to the original'
+stop 6
 on 3 'fairlead token rotate --timeout 3m' >>rotation.log
 cp n3/var/lib/fairlead/server/server-token .
 rejects 2 "FAIRLEAD_DATASTORE_ENDPOINT=10.0.0.5:2379 $SERVER --server https://10.0.0.3 --token-file server-token" 'does not hold the cluster'
