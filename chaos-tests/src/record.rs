@@ -3,6 +3,8 @@
 //! Everything that happens in a run passes through it, from any task. A write that fails does not stop the traffic; the run
 //! asks [`Recorder::finish`] and is worth nothing then.
 
+mod rejections;
+
 use std::collections::HashSet;
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -12,11 +14,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::time::Instant;
 
-use crate::external::progress::Rejections;
 use crate::history::{
     Event, Fault, FaultStep, Header, Invoke, Member, MemberStep, Outcome, Phase, Request, Return, Watch, WatchStep,
     WriteError, Writer,
 };
+pub(crate) use rejections::Rejections;
 
 /// Where a run is recorded.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ pub(crate) use calm::Calm;
 pub(crate) use requests::NEVER_SUCCEEDED;
 
 use super::Checker;
-use super::evidence::{Evidence, Op};
+use super::evidence::{Evidence, Op, operations};
 use super::verdict::{InvariantId, Verdict};
 use crate::external::{Row, Table};
 use crate::history::external::{External, SEVERAL_MEMBERS};
@@ -77,6 +77,13 @@ pub(crate) fn table(history: &History) -> Option<Table> {
     rows.push(Row::new("watch event", &events::samples(&evidence, &Calm::of(&evidence), bound)));
     rows.push(Row::new("lease expiry, after the TTL", &expiry::samples(&evidence)));
     Some(Table::new(rows))
+}
+
+/// How many requests with an unknown outcome [`table`] counts as rejected: waits for a lock or an election that ended because
+/// their lease expired, or that timed out behind another holder.
+pub(crate) fn rejected_unknowns(history: &History) -> u64 {
+    let end = history.records().last().map_or(0, |record| record.at);
+    attempts::rejected_unknowns(&operations(history), end) as u64
 }
 
 /// Nanoseconds.

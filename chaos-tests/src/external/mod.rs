@@ -17,7 +17,7 @@ mod gaps;
 mod inject;
 mod preflight;
 mod probes;
-pub(crate) mod progress;
+mod progress;
 mod run;
 mod schedule;
 mod settings;

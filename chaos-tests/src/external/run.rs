@@ -300,11 +300,13 @@ fn check(context: &Context, left: Option<String>) -> Result<(Ran, Table), Error>
     let files = Files::beside(&context.history);
     let table = crate::check::table(&history).unwrap_or_default();
     let summary = report::write_with(&files, &context.history, &history, &judged, Some(&table))?;
+    // As in the table, an expected rejection of a lock or a campaign does not count as unknown.
+    let (all, rejected) = (context.recorder.counted(), crate::check::rejected_unknowns(&history));
     let ran = Ran {
         scenario: SCENARIO.to_owned(),
         seed: context.settings.schedule.seed,
         history: context.history.clone(),
-        counted: context.recorder.counted(),
+        counted: Counted { failed: all.failed + rejected, unknown: all.unknown.saturating_sub(rejected), ..all },
         faults: summary.faults.len() as u64,
         report: Some(Box::new((files, summary))),
         doubts: Vec::from_iter(left),

@@ -19,6 +19,7 @@ mod file;
 pub(crate) mod incident;
 pub(crate) mod names;
 mod plane;
+pub(crate) mod rejection;
 mod request;
 mod watch;
 

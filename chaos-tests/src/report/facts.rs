@@ -9,9 +9,7 @@ use serde::Serialize;
 use super::words;
 use crate::check::{Op, Run, operations, runs};
 use crate::history::admin::ADMIN_FROM;
-use crate::history::{
-    Code, Event, Fault, FaultStep, HashKv, History, Member, MemberStep, Outcome, Panic, Phase, Request,
-};
+use crate::history::{Event, Fault, FaultStep, HashKv, History, Member, MemberStep, Outcome, Panic, Phase, Request};
 
 /// How an operation ended, as its client's user would say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,18 +18,18 @@ pub(super) enum End {
     Answered,
     /// It was refused for want of service.
     Refused,
-    /// Nobody knows, or it was still under way when the run ended.
+    /// Nobody knows.
     Unknown,
 }
 
-/// How an operation ended.
-pub(super) fn end(op: &Op<'_>) -> End {
-    match op.returned {
-        Some((_, Outcome::Ok(_))) => End::Answered,
-        Some((_, Outcome::Failed(failure))) if failure.code != Code::Other => End::Answered,
-        Some((_, Outcome::Failed(_))) => End::Refused,
-        Some((_, Outcome::Unknown(_))) | None => End::Unknown,
-    }
+/// How an operation ended. `None` if it was in flight when the load stopped, which says nothing about the store.
+pub(super) fn end(op: &Op<'_>) -> Option<End> {
+    let (_, outcome) = op.returned?;
+    Some(match outcome {
+        Outcome::Failed(_) if !outcome.is_expected_rejection() => End::Refused,
+        Outcome::Unknown(_) if !outcome.is_expected_rejection() => End::Unknown,
+        _ => End::Answered,
+    })
 }
 
 /// Whether its time says how fast the store is: locks and elections wait for each other.

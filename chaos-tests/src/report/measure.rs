@@ -102,7 +102,7 @@ impl Measured {
     /// Measures.
     pub(super) fn of(facts: &Facts<'_>) -> Self {
         let mut ends = Ends::default();
-        facts.ops.iter().for_each(|op| ends.add(end(op)));
+        facts.ops.iter().filter_map(end).for_each(|ended| ends.add(ended));
         Measured { ends, bins: bins(facts), bands: bands(facts), gaps: gaps(facts), steps_back: steps_back(facts) }
     }
 }
@@ -111,8 +111,9 @@ fn bins(facts: &Facts<'_>) -> Vec<Bin> {
     let mut bins = vec![Bin::default(); BINS];
     let mut latencies: Vec<Vec<u64>> = vec![Vec::new(); BINS];
     for op in &facts.ops {
+        let Some(ended) = end(op) else { continue };
         let at = bin_of(op.shown_at().at, facts.end);
-        bins[at].ends.add(end(op));
+        bins[at].ends.add(ended);
         let Some((mark, answered)) = op.ok() else { continue };
         if is_timed(op.request) {
             latencies[at].push(mark.at - op.invoked.at);
@@ -145,6 +146,7 @@ fn bands(facts: &Facts<'_>) -> Vec<Band> {
     windows.sort();
     let mut grouped: BTreeMap<&str, (Ends, Vec<u64>)> = BTreeMap::new();
     for op in &facts.ops {
+        let Some(ended) = end(op) else { continue };
         let (from, to) = (op.invoked.at, op.shown_at().at);
         let met = windows.iter().take_while(|(begun, _, _)| *begun <= to).filter(|(_, healed, _)| *healed >= from);
         let mut kinds: Vec<&str> = met.map(|(_, _, kind)| kind.as_str()).collect();
@@ -158,7 +160,7 @@ fn bands(facts: &Facts<'_>) -> Vec<Band> {
         let latency = op.ok().filter(|_| is_timed(op.request)).map(|(mark, _)| mark.at - op.invoked.at);
         for kind in kinds {
             let (ends, latencies) = grouped.entry(kind).or_default();
-            ends.add(end(op));
+            ends.add(ended);
             latencies.extend(latency);
         }
     }

@@ -224,7 +224,7 @@ fn a_page_of_fifty_thousand_operations_is_hardly_longer_than_one_of_few() {
 }
 
 fn operations(history: &History) -> usize {
-    history.records().iter().filter(|record| matches!(record.event, Event::Invoke(_))).count()
+    history.records().iter().filter(|record| matches!(record.event, Event::Return(_))).count()
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::check::evidence::{Evidence, Mark, Op, Run};
 use crate::external::Sample;
-use crate::external::progress::LEASE_EXPIRED;
+use crate::history::rejection::LEASE_EXPIRED;
 use crate::history::{Answer, CloseCause, Code, Outcome, Request, WatchStep};
 
 /// The messages with which the load and its client record a time-out.
@@ -108,9 +108,16 @@ impl Attempt<'_> {
 
 /// All attempts. Those of one kind are in the order in which they were sent.
 pub(super) fn attempts<'h>(evidence: &Evidence<'h>) -> Vec<Attempt<'h>> {
-    let holdings = holdings(evidence);
+    let holdings = holdings(&evidence.ops, evidence.end);
     let requests = evidence.ops.iter().filter_map(|op| request(op, &holdings));
     requests.chain(evidence.watches.iter().filter_map(watch)).collect()
+}
+
+/// How many of the requests with an unknown outcome are expected rejections. The history ends at `end`.
+pub(super) fn rejected_unknowns(ops: &[Op<'_>], end: u64) -> usize {
+    let holdings = holdings(ops, end);
+    let unknown = ops.iter().filter(|op| op.open()).filter_map(|op| request(op, &holdings));
+    unknown.filter(|attempt| attempt.sample == Sample::Rejected).count()
 }
 
 fn request<'h>(op: &Op<'h>, holdings: &[Holding<'_>]) -> Option<Attempt<'h>> {
@@ -164,12 +171,12 @@ fn contest(request: &Request) -> Option<(&str, i64)> {
     }
 }
 
-fn holdings<'h>(evidence: &Evidence<'h>) -> Vec<Holding<'h>> {
+fn holdings<'h>(ops: &[Op<'h>], end: u64) -> Vec<Holding<'h>> {
     let (mut held, mut holdings) = (HashMap::new(), Vec::new());
-    for op in &evidence.ops {
+    for op in ops {
         if let (Some((name, lease)), Some(_)) = (contest(op.request), op.ok()) {
             held.insert(lease, holdings.len());
-            holdings.push(Holding { name, from: op.invoked, to: Mark { at: evidence.end, line: 0 } });
+            holdings.push(Holding { name, from: op.invoked, to: Mark { at: end, line: 0 } });
         } else if let Request::Revoke(revoke) = op.request
             && let Some(index) = held.remove(&revoke.lease)
         {

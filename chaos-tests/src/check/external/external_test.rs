@@ -214,6 +214,21 @@ fn expected_rejections_are_no_failures() {
     };
     let kinds = ["Txn", "LeaseKeepAlive", "Range (at a revision)", "Campaign"];
     assert_eq!(kinds.map(counts), [[0, 1, 0, 0], [0, 1, 0, 0], [0, 1, 1, 0], [1, 1, 0, 1]]);
+    assert_eq!(rejected_unknowns(&script.history()), 1);
+}
+
+#[test]
+fn expired_locks_and_requests_in_flight_at_the_end_are_not_reported_as_unanswered() {
+    let mut script = Script::new();
+    let campaign = |lease| Request::Campaign(Campaign { name: "e".to_owned(), lease, value: "".into() });
+    let unknown = |error: &str| Outcome::Unknown(error.to_owned());
+    script.send(0, campaign(1), unknown("mutex: session is expired"));
+    script.send(10, campaign(2), unknown("it was lost before its token could be read"));
+    script.send(20, campaign(3), unknown("connection reset"));
+    script.at(30, Event::Invoke(Invoke { op: 99, client: 99, member: 1, request: campaign(4) }));
+    assert_eq!(rejected_unknowns(&script.history()), 2);
+    let ends = script.report().summary.operations;
+    assert_eq!([ends.answered, ends.refused, ends.unknown], [2, 0, 1]);
 }
 
 #[test]

@@ -153,8 +153,8 @@ fn clients(facts: &Facts<'_>, summary: &Summary) -> String {
     let mut states = vec![vec![0u8; BINS]; names.len()];
     let mut ends = vec![Ends::default(); names.len()];
     for op in &facts.ops {
-        let Some(lane) = place.get(&op.client) else { continue };
-        let (state, count) = match end(op) {
+        let (Some(lane), Some(ended)) = (place.get(&op.client), end(op)) else { continue };
+        let (state, count) = match ended {
             End::Answered => (1, &mut ends[*lane].answered),
             End::Refused => (2, &mut ends[*lane].refused),
             End::Unknown => (3, &mut ends[*lane].unknown),
