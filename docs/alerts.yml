@@ -58,6 +58,20 @@ groups:
         annotations:
           summary: "The learner {{ $labels.instance }} lacks writes that are over a minute old; promoting it would lose them."
           runbook_url: file:///usr/share/doc/fairlead/docs/runbooks/alerts.md#fairleadlearnerbehind
+      - alert: FairleadCertificateExpiring
+        # Later than cert-manager renews a certificate of 90 days, and than a member renews a self-signed one.
+        expr: 0 <= fairlead_certificate_expiration_timestamp_seconds - time() < 14 * 24 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.file }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          runbook_url: file:///usr/share/doc/fairlead/docs/runbooks/alerts.md#fairleadcertificateexpiring
+      - alert: FairleadCertificateExpired
+        expr: fairlead_certificate_expiration_timestamp_seconds < time()
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.file }} on {{ $labels.instance }} has expired; new TLS connections fail."
+          runbook_url: file:///usr/share/doc/fairlead/docs/runbooks/alerts.md#fairleadcertificateexpired
       - alert: FairleadBackupOverdue
         # Twice the default --backup-interval.
         expr: time() - fairlead_backup_last_success_timestamp_seconds > 24 * 3600

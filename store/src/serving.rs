@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{ClientPolicy, Config, Url};
-use crate::net::tls::{Server, Side};
+use crate::net::tls::{ExpiryMonitor, Server, Side};
 use crate::net::{self, Extras, Fabric, Listener, Network, Options, Shortcut};
 use crate::{http, rpc};
 
@@ -31,6 +31,7 @@ pub(crate) struct Listeners {
     clients: Bound,
     http: Bound,
     metrics: Bound,
+    expiry: Option<ExpiryMonitor>,
     pub(crate) client_policy: ClientPolicy,
 }
 
@@ -93,23 +94,22 @@ impl Listeners {
         };
         warn_of_plaintext(config);
         let options = |name, tls| Options::new(name, config, tls, metrics.clone());
-        let (peer, client) = (for_peers(options("peer", tls(Side::Peer)?)), tls(Side::Client)?);
+        let (peer, client, scraped) = (tls(Side::Peer)?, tls(Side::Client)?, tls(Side::Metrics)?);
+        let servers = [&peer, &client, &scraped].into_iter().flatten().cloned().collect();
+        let peer = for_peers(options("peer", peer));
         // The member ends these listeners itself, once the calls that are left have had their errors.
         let for_clients = |name, tls| Options { drain: 2 * rpc::Context::DRAIN_MAX, ..options(name, tls) };
         Ok(Listeners {
             peers: bind("--listen-peer-urls", &config.listen_peer_urls, peer)?,
             clients: bind("--listen-client-urls", &config.listen_client_urls, for_clients("client", client.clone()))?,
             http: bind("--listen-client-http-urls", &config.listen_client_http_urls, for_clients("http", client))?,
-            metrics: bind(
-                "--listen-metrics-urls",
-                &config.listen_metrics_urls,
-                options("metrics", tls(Side::Metrics)?),
-            )?,
+            metrics: bind("--listen-metrics-urls", &config.listen_metrics_urls, options("metrics", scraped))?,
+            expiry: ExpiryMonitor::new(servers, config, metrics),
             client_policy: ClientPolicy::default(),
         })
     }
 
-    /// Serves members; clients follow when raft runs.
+    /// Serves members, and starts to watch the certificates; clients follow when raft runs.
     pub(crate) fn serve_peers<E: Send + 'static>(
         &mut self,
         routes: &Routes,
@@ -117,6 +117,13 @@ impl Listeners {
         stop: &CancellationToken,
     ) {
         serve(std::mem::replace(&mut self.peers, Bound::Nothing), &routes.peers, Extras::default(), tasks, stop);
+        if let Some(expiry) = self.expiry.take() {
+            let stop = stop.clone();
+            tasks.spawn_boxed(async move {
+                stop.run_until_cancelled(expiry.run()).await;
+                Ok(())
+            });
+        }
     }
 
     /// Serves metrics and health checks, which go on while clients are drained.

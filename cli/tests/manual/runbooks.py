@@ -5,7 +5,7 @@ Usage: runbooks.py PATH/TO/fairlead
 
 Every `sh` block of a runbook has to run, and the lines of the `text` block after it have to appear in its output, with any ids and numbers.
 The machines are directories and loopback addresses. This script stands in for systemd, and all commands run as the caller.
-Does not: fill a disk, which needs root, or follow restore-cluster.md, whose restores cli/tests/machines runs.
+Does not: fill a disk, which needs root, or follow restore-cluster.md, which the parts `servers` and `s3` of cli/tests/machines do.
 """
 
 import datetime
@@ -228,6 +228,7 @@ def expired_certificate():
             openssl x509 -req -CA ca.crt -CAkey ca.key -days 0 -extfile <(echo subjectAltName=IP:$IP,IP:127.0.0.1) -out old.crt
             mv old.crt /etc/fairlead/$NAME.crt""")
     wait_for("{ fairlead doctor || true; } | grep 'cannot list the members.*invalid peer certificate: Expired'")
+    until(lambda: "a certificate of this member has expired" in members[1].output(), members[1].report)
     with Page("runbooks/expired-certificate.md") as page:
         page.run(1, "--config-file", status=1)
         page.run(1, "certs renew")

@@ -11,7 +11,7 @@ use fairlead_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType, alarm_request:
 use regex::Regex;
 use serde_json::{Value, json};
 
-use crate::node::{Node, cluster, eventually, url};
+use crate::node::{Node, cluster, eventually, ports, url};
 
 /// The tests run in the crate's directory.
 const RULES: &str = "../docs/alerts.yml";
@@ -31,7 +31,9 @@ impl Members {
     async fn start() -> Members {
         let mut nodes = cluster::<3>();
         for node in &mut nodes {
-            node.add("--backup-dir=backups");
+            // TLS on one URL gives it a certificate to report.
+            let [port] = ports();
+            node.add(&format!("--backup-dir=backups --auto-tls --listen-metrics-urls=https://127.0.0.1:{port}"));
             node.spawn().await;
         }
         let members = Members(nodes.map(Some));
@@ -271,6 +273,27 @@ fn a_learner_fires_an_alert_when_it_stays_behind_and_a_voter_does_not() {
         alerts(2 * PHASE_MINUTES, "pending|firing", &[]),
     ];
     let phases = [[7, 7, 7], [9, 7, 7], [12, 7, 11]].map(scrape);
+    evaluate(&phases, &metrics([std::fs::read_to_string(RULES).unwrap().as_str()]), &expected);
+}
+
+#[test]
+fn a_certificate_fires_a_warning_two_weeks_ahead_and_another_alert_once_it_has_expired() {
+    if !has_promtool() {
+        return;
+    }
+    let series = |at| {
+        format!(r#"fairlead_certificate_expiration_timestamp_seconds{{job="fairlead",instance="m{at}",file="f"}}"#)
+    };
+    let scrape = |minutes: [u32; 2]| (0..2).map(|at| (series(at), (60 * minutes[at]).to_string())).collect::<Scrape>();
+    let (expiring, expired, two_weeks) = ("FairleadCertificateExpiring", "FairleadCertificateExpired", 14 * 24 * 60);
+    let expected = [
+        alerts(9, "pending|firing", &[(expiring, 0)]),
+        alerts(16, "firing", &[(expiring, 0), (expiring, 1)]),
+        alerts(19, "pending|firing", &[(expired, 0), (expiring, 1)]),
+        alerts(19, "firing", &[(expired, 0), (expiring, 1)]),
+        alerts(PHASE_MINUTES, "pending|firing", &[]),
+    ];
+    let phases = [[17, two_weeks + 10], [2 * two_weeks; 2]].map(scrape);
     evaluate(&phases, &metrics([std::fs::read_to_string(RULES).unwrap().as_str()]), &expected);
 }
 

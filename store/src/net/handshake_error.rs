@@ -4,7 +4,7 @@
 
 use std::io;
 
-use rustls::AlertDescription;
+use rustls::{AlertDescription, CertificateError};
 
 pub(super) fn describe(error: &io::Error) -> String {
     match error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
@@ -12,7 +12,15 @@ pub(super) fn describe(error: &io::Error) -> String {
         Some(rustls::Error::AlertReceived(AlertDescription::BadCertificate | AlertDescription::CertificateUnknown)) => {
             "remote error: tls: bad certificate".to_owned()
         }
+        Some(rustls::Error::AlertReceived(AlertDescription::CertificateExpired)) => {
+            "remote error: tls: expired certificate: by the other side's clock, this member's certificate or its CA has \
+             expired or is not valid yet"
+                .to_owned()
+        }
         Some(rustls::Error::AlertReceived(alert)) => format!("remote error: tls: {alert:?}"),
+        Some(rustls::Error::InvalidCertificate(CertificateError::Expired)) => {
+            "client certificate authentication failed: the other side's certificate or its CA has expired".to_owned()
+        }
         // etcd uses the phrase for a dialled peer's certificate too.
         Some(rustls::Error::InvalidCertificate(_)) => format!("client certificate authentication failed: {error}"),
         _ => error.to_string(),

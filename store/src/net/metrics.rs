@@ -9,6 +9,8 @@ pub struct Metrics {
     pub(super) connections: IntGaugeVec,
     /// `fairlead_net_handshake_failures_total{listener}`: connections that ended before the first request could be read.
     pub(super) handshake_failures: IntCounterVec,
+    /// `fairlead_certificate_expiration_timestamp_seconds{file}`: when each certificate in force expires.
+    pub(super) certificate_expiry: IntGaugeVec,
 }
 
 impl Metrics {
@@ -26,9 +28,17 @@ impl Metrics {
                 ),
                 &["listener"],
             )?,
+            certificate_expiry: IntGaugeVec::new(
+                Opts::new(
+                    "fairlead_certificate_expiration_timestamp_seconds",
+                    "When the certificate or CA that was loaded from this file expires.",
+                ),
+                &["file"],
+            )?,
         };
         registry.register(Box::new(metrics.connections.clone()))?;
         registry.register(Box::new(metrics.handshake_failures.clone()))?;
+        registry.register(Box::new(metrics.certificate_expiry.clone()))?;
         Ok(metrics)
     }
 }

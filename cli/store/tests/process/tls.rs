@@ -9,6 +9,7 @@ use tempfile::TempDir;
 
 use super::fairlead;
 use super::member::{Member, addresses, as_flags, free_ports};
+use super::node::{Node, eventually, ports};
 
 /// Two identities that know nothing of each other, as self-signed pairs.
 pub(crate) fn identity(folder: &Path, name: &str) -> (PathBuf, PathBuf) {
@@ -113,6 +114,25 @@ async fn an_expired_certificate_lets_nobody_in_although_its_issuer_is_trusted() 
         assert!(is_let_in(port, &trusted.0, Some(&trusted)).await);
         assert!(!is_let_in(port, &trusted.0, Some(&old)).await, "an expired one on {port}");
     }
+    member.logged("the other side's certificate or its CA has expired").await;
+}
+
+#[tokio::test]
+async fn a_member_reports_its_expired_certificate_and_the_renewal_without_a_handshake() {
+    let directory = tempfile::tempdir().unwrap();
+    let (old, new) = (expired(directory.path()), identity(directory.path(), "new"));
+    let [port] = ports();
+    let files = format!("--cert-file={} --key-file={}", old.0.display(), old.1.display());
+    let mut node = Node::new("http", &format!("{files} --listen-metrics-urls=https://127.0.0.1:{port}"));
+    node.start().await;
+    let line = ["a certificate of this member has expired", "expired.pem", "2001-02-01T00:00:00Z"];
+    assert!(node.logs(&line).await, "{}", node.log());
+    let expiry = async || node.metrics().await.sum("fairlead_certificate_expiration_timestamp_seconds") as i64;
+    assert_eq!(expiry().await, 980_985_600);
+
+    std::fs::copy(&new.0, &old.0).unwrap();
+    std::fs::copy(&new.1, &old.1).unwrap();
+    assert!(eventually(async || expiry().await > 980_985_600).await, "{}", node.log());
 }
 
 #[test]

@@ -14,6 +14,7 @@ use rustls::pki_types::ServerName;
 
 use crate::config::Tls;
 
+use super::expiry::{self, Expiries};
 use super::reload::{Built, Reloading};
 use super::verify::{CheckedServers, Checks};
 use super::{Error, files, provider};
@@ -21,7 +22,13 @@ use super::{Error, files, provider};
 /// Starts handshakes. Cheap to clone.
 #[derive(Clone)]
 pub struct Client {
-    state: Arc<Reloading<ClientConfig>>,
+    state: Arc<Reloading<Settings>>,
+}
+
+/// What a client builds from its files.
+struct Settings {
+    config: Arc<ClientConfig>,
+    expiries: Expiries,
 }
 
 impl Client {
@@ -37,6 +44,11 @@ impl Client {
         Ok(Client { state: Arc::new(state) })
     }
 
+    /// When the certificates that the next handshake would use expire.
+    pub(super) async fn expiries(&self) -> Expiries {
+        self.state.current().await.expiries.clone()
+    }
+
     /// Starts a handshake on `io` with the server that should be called `host`.
     ///
     /// # Errors
@@ -44,7 +56,8 @@ impl Client {
     pub(in crate::net) async fn connect(&self, host: &str, io: Stream) -> io::Result<Stream> {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-        Ok(fairlead_http::tls::connect(self.state.current().await, name, io).await?.0)
+        let config = Arc::clone(&self.state.current().await.config);
+        Ok(fairlead_http::tls::connect(config, name, io).await?.0)
     }
 }
 
@@ -54,7 +67,7 @@ fn pair(tls: &Tls) -> Option<(PathBuf, PathBuf)> {
     of(&tls.client_cert_file, &tls.client_key_file).or_else(|| of(&tls.cert_file, &tls.key_file))
 }
 
-fn build(tls: &Tls) -> Result<Built<ClientConfig>, Error> {
+fn build(tls: &Tls) -> Result<Built<Settings>, Error> {
     let provider = provider::provider(tls)?;
     let versions = provider::versions(tls, &provider);
     let checks = Checks::for_dialling(tls)?;
@@ -78,5 +91,6 @@ fn build(tls: &Tls) -> Result<Built<ClientConfig>, Error> {
     config.alpn_protocols = vec![b"h2".to_vec()];
     // A resumed session would skip the checks above.
     config.resumption = rustls::client::Resumption::disabled();
-    Ok(Built { value: config, renew_at: None })
+    let expiries = expiry::read(pair.as_ref().map(|(cert, _)| cert.as_path()), tls.trusted_ca_file.as_deref());
+    Ok(Built { value: Settings { config: Arc::new(config), expiries }, renew_at: None })
 }

@@ -10,6 +10,7 @@
 mod certificate;
 mod client;
 mod error;
+mod expiry;
 mod files;
 mod peer_address;
 mod provider;
@@ -22,6 +23,7 @@ mod verify;
 pub use certificate::Certificate;
 pub use client::Client;
 pub use error::Error;
+pub(crate) use expiry::ExpiryMonitor;
 pub use server::{Server, Side};
 
 #[cfg(test)]

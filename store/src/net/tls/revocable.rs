@@ -15,6 +15,7 @@ use rustls::server::danger::ClientCertVerifier;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 
+use super::expiry::Expiries;
 use super::reload::Reloading;
 
 /// How often a connection checks for changed files.
@@ -25,6 +26,7 @@ pub(super) struct Settings {
     pub(super) config: Arc<ServerConfig>,
     /// The verifier inside `config`.
     pub(super) verifier: Arc<dyn ClientCertVerifier>,
+    pub(super) expiries: Expiries,
 }
 
 /// A TLS stream. Reads and writes fail once the client's certificate is rejected.

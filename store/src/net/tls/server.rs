@@ -12,6 +12,7 @@ use rustls::server::{NoClientAuth, NoServerSessionStorage};
 
 use crate::config::{Config, Tls, Url};
 
+use super::expiry::{self, Expiries};
 use super::reload::{Built, Reloading};
 use super::revocable::{Revocable, Settings};
 use super::verify::{CheckedClients, Checks};
@@ -83,6 +84,11 @@ impl Server {
         Ok(Server { state: Arc::new(state), checks_address })
     }
 
+    /// When the certificates that the next handshake would use expire.
+    pub(super) async fn expiries(&self) -> Expiries {
+        self.state.current().await.expiries.clone()
+    }
+
     /// Answers a handshake on `io` and gives the names of the certificate shown, if one was demanded.
     ///
     /// # Errors
@@ -133,7 +139,8 @@ fn build(tls: &Tls, folder: &Path, hosts: &[String]) -> Result<Built<Settings>, 
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
     }
-    Ok(Built { value: Settings { config: Arc::new(config), verifier }, renew_at: pair.renew_at })
+    let expiries = expiry::read(Some(pair.cert_file.as_path()), tls.trusted_ca_file.as_deref());
+    Ok(Built { value: Settings { config: Arc::new(config), verifier, expiries }, renew_at: pair.renew_at })
 }
 
 /// A certificate with its key, given or self-signed.
