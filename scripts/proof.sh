@@ -8,8 +8,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 readonly dev=(--workspace --locked)
-# Documents may change, so that a run can be resumed after it has written its page, and can follow the one that draws the chart.
-readonly code=(-- . ':!*.md' ':!docs/images')
+# Documents may change, so that a run can be resumed after it has written its page, and so may what belongs to `make performance`.
+readonly code=(-- . ':!*.md' ':!docs/images' ':!scripts/performance')
 
 fail() {
     printf 'proof: %s\n' "$*" >&2
