@@ -173,7 +173,7 @@ async fn serve(
         }
         let secrets = &keyring.catch_up().await?;
         if let Some(datastore) = datastore {
-            datastore::former_servers::remove(datastore, state, secrets).await?;
+            datastore::former_servers::remove(data, datastore, state, secrets).await?;
         }
         supervisor.start(Component::Apiserver, flags::apiserver(data, state, secrets, options), give_up);
         let url = https(state.address, APISERVER_PORT);

@@ -1,13 +1,14 @@
 //! Keeps another cluster's apiservers out of the Service `kubernetes` of an external store.
 //!
 //! A restored copy names the original's servers, which accept the same certificates and tokens, and nothing records that it was
-//! restored. So each server looks for another one that uses this store, before it starts its apiserver. If there is none, it
-//! empties the Service. An apiserver that was only slow to respond finds its lease revoked, and lists itself again.
+//! restored. So a server that is new to a store looks for another one that uses it, before it starts its apiserver. If there is
+//! none, it empties the Service. An apiserver that was only slow to respond finds its lease revoked, and lists itself again.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use fairlead_client::etcd::{self, Client, kv};
+use fairlead_pki::files;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::time::timeout;
@@ -17,23 +18,35 @@ use crate::error::{During as _, Result, retry};
 use crate::host::APISERVER_PORT;
 use crate::restore::former_servers::deletions;
 use crate::secrets::Secrets;
-use crate::state::ServerState;
+use crate::state::{DataDir, ServerState};
 
+/// The cluster ID and the endpoints of the store on which this server last started.
+const LAST_STORE: &str = "last-store";
 const RESPOND_WITHIN: Duration = Duration::from_secs(5);
 
-pub(crate) async fn remove(datastore: &Datastore, state: &ServerState, secrets: &Secrets) -> Result<()> {
+pub(crate) async fn remove(
+    data: &DataDir,
+    datastore: &Datastore,
+    state: &ServerState,
+    secrets: &Secrets,
+) -> Result<()> {
     retry("the store", Duration::MAX, async || {
         let client = datastore.connect()?;
+        let header = client.range(kv::key("/fairlead/")).await.during("read the store's cluster ID")?.header;
+        let store = format!("{:x} {datastore}\n", header.unwrap_or_default().cluster_id);
+        if files::read(&data.file(LAST_STORE))?.is_some_and(|last| last == store) {
+            return Ok(());
+        }
         let others = registration::addresses(&client).await?.into_iter().filter(|address| *address != state.address);
         let uses_store = async |address| {
             let server = SocketAddr::new(address, APISERVER_PORT).to_string();
             matches!(timeout(RESPOND_WITHIN, datastore.is_used_by(&server, secrets)).await, Ok(Ok(true)))
         };
         let checks = others.map(&uses_store).collect::<FuturesUnordered<_>>();
-        if checks.is_empty() || checks.any(std::future::ready).await {
-            return Ok(());
+        if !checks.is_empty() && !checks.any(std::future::ready).await {
+            empty_service(&client).await.during("remove the former servers from the Service kubernetes")?;
         }
-        empty_service(&client).await.during("remove the former servers from the Service kubernetes")
+        data.write(LAST_STORE, &store)
     })
     .await
 }

@@ -11,7 +11,7 @@ use crate::state::STATE;
 /// Paths below a directory. In each part, `|` separates alternatives, and `*` is any text. A final `/` keeps a file or a directory
 /// with the operator's content. Endings in capitals are as in [`matches()`].
 pub(super) const DATA: &[&str] = &[
-    "state.json|settings.json|resolved.json|cluster.json|cluster.json.old-NUMBER|agent-id|store.env|kubeconfig-copy|restored|s3-ca.crt|.tmpRANDOM",
+    "state.json|settings.json|resolved.json|cluster.json|cluster.json.old-NUMBER|agent-id|store.env|kubeconfig-copy|restored|last-store|s3-ca.crt|.tmpRANDOM",
     "server-token|server-token.old-NUMBER|agent-token|agent-token.old-NUMBER|admin.kubeconfig|admin.kubeconfig.old",
     "admin.kubeconfig.old-NUMBER/",
     "store|store.old-NUMBER|store.new-NUMBER/member|member.old-NUMBER|member.new-NUMBER|member.damaged-NUMBER|repair.json|proxy|.tmpRANDOM",
