@@ -6,12 +6,17 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
+use fairlead_proto::etcd::mvccpb::KeyValue;
+use fairlead_proto::served::etcdserverpb as pb;
+use prost::Message as _;
 use tempfile::{NamedTempFile, TempDir};
 
 use super::point::Visit;
 use super::{Change, Extracted, Point};
 use crate::engine::Engine;
 use crate::migration::{self, Digest, Progress};
+use crate::mvcc::{self, Mvcc};
 use crate::recovery::failed;
 use crate::{backup, raft, restore};
 
@@ -117,6 +122,33 @@ impl LoneBackup {
             }));
         }
         Ok(Extracted { revision, time: None, timeline: None, position: None, newest_revision: last, warnings })
+    }
+
+    /// Visits the keys of the newest revision from `key` to `range_end`, which have the meaning that they have in a range request.
+    /// `visit` gets them in order, and up to `limit` at a time. The backup is first loaded into a directory below `scratch`.
+    ///
+    /// # Errors
+    /// If the file cannot be read, or `visit` fails.
+    pub fn keys(
+        &self,
+        (key, range_end): (Bytes, Bytes),
+        limit: u16,
+        scratch: &Path,
+        visit: &mut dyn FnMut(Vec<KeyValue>) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let state = Scratch::new(scratch)?;
+        migration::load_until(&self.path, &*state.engine, None, self.progress).map_err(failed)?;
+        let (store, _writer) = Mvcc::open(state.engine.clone(), mvcc::Config::default()).map_err(failed)?;
+        let mut request = pb::RangeRequest { key, range_end, limit: limit.into(), ..Default::default() };
+        loop {
+            let page = store.read(|view| view.range(&request)).map_err(failed)?;
+            let keys: Result<Vec<_>, _> = page.kvs.into_iter().map(|it| KeyValue::decode(it.0)).collect();
+            let keys = keys.map_err(failed)?;
+            let next = keys.last().filter(|_| page.more).map(|last| [&last.key[..], &[0]].concat());
+            visit(keys)?;
+            let Some(next) = next else { return Ok(()) };
+            request.key = next.into();
+        }
     }
 
     /// Visits the changes since the last compaction, in order.

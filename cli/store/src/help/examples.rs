@@ -25,6 +25,14 @@ pub const STORE_EXAMPLES: &[Example] = &[
         "snapshot changes s3://backups/production --prefix /orders/ --since 30m",
     ),
     (
+        "Find out which revisions have deleted keys, and how many.",
+        "snapshot changes s3://backups/production --deletions",
+    ),
+    (
+        "Put back the keys of revision 48 that a running store lacks.",
+        "snapshot undelete s3://backups/production --prefix /orders/\n--to-revision 48 --endpoints http://127.0.0.1:2379",
+    ),
+    (
         "Check that an archive restores what the running store has.",
         "snapshot drill s3://backups/production --endpoints http://127.0.0.1:2379",
     ),

@@ -1,8 +1,9 @@
-//! `fairlead snapshot`: what `etcdutl snapshot` does, for etcd's files and ours. Only `save` and `drill` need a member.
+//! `fairlead snapshot`: what `etcdutl snapshot` does, for etcd's files and ours. Only `save`, `drill` and `undelete` need a member.
 //!
 //! Source of flags and output: etcd `etcdutl/etcdutl/{snapshot_command,printer*}.go`.
 
 mod changes;
+mod deletions;
 mod drill;
 mod extract;
 mod hold;
@@ -12,6 +13,7 @@ mod restore;
 mod save;
 mod source;
 mod status;
+mod undelete;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -48,6 +50,8 @@ pub(crate) enum Command {
     Ls(list::List),
     /// Lists the changes of keys with their times and revisions, to find the point to restore.
     Changes(changes::Changes),
+    /// Copies deleted keys from an archive or a snapshot back into a running store, and keeps newer writes.
+    Undelete(Box<undelete::Undelete>),
     /// Writes one point of an archive or a snapshot as a new snapshot file.
     Extract(extract::Extract),
     /// Restores a running cluster's present revision from its archive into a temporary directory, and compares the hashes.
@@ -68,6 +72,7 @@ impl Command {
             Command::Restore(flags) => restore::run(flags, &keys()?, out),
             Command::Ls(flags) => list::run(flags, form, &keys()?, out),
             Command::Changes(flags) => changes::run(flags, form, &keys()?, out),
+            Command::Undelete(flags) => undelete::run(flags, &keys()?, out),
             Command::Extract(flags) => extract::run(flags, form, &keys()?, out),
             Command::Drill(flags) => drill::run(flags, form, &keys()?, out),
             Command::Hold(flags) => hold::run(flags, out),

@@ -10,6 +10,7 @@ mod replace;
 mod salvage;
 mod standby;
 mod systemd;
+mod undelete;
 
 use std::process::Stdio;
 
