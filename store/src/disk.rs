@@ -146,7 +146,7 @@ pub async fn run(reserve: Reserve, shutdown: CancellationToken) {
         let asked = reserve.clone();
         match simulated::blocking(move || asked.check()).await {
             Ok(Ok((true, true))) => {
-                tracing::error!(folders = ?reserve.shared.folders, "the disk is nearly full: writes that need more space are rejected unless a majority has it");
+                tracing::error!(folders = ?reserve.shared.folders, "the disk is nearly full: writes that need more space are rejected unless a majority has it; see docs/runbooks/full-disk.md");
             }
             Ok(Ok((false, true))) => {
                 tracing::info!(folders = ?reserve.shared.folders, "the disk has free space again: accepting writes")

@@ -46,7 +46,7 @@ class Command:
         self.script = script
         script = f"NAME=n{machine} IP=10.0.0.{machine}\n{variables.get('profile', '')}\n{script}"
         for old, new in [
-            ("127.0.0.1:1", "10.0.0.9:"), ("10.0.0.", SUBNET), (":23", ":423"), ("--hosts ", "--hosts=127.0.0.1,"),
+            ("10.0.0.", SUBNET), (":23", ":423"), ("--hosts ", "--hosts=127.0.0.1,"),
             ("/etc/", f"./n{machine}/etc/"), ("/var/", f"./n{machine}/var/"),
             ("-o fairlead -g fairlead ", ""), ("runuser -u fairlead -- ", ""), ("\nfairlead store", "\nexec fairlead store"),
         ]:
@@ -192,22 +192,21 @@ def set_up():
 
 
 def deleted_keys():
-    run(1, "etcdctl put /orders/1077 paid; etcdctl del --prefix /orders/; etcdctl put later kept")
+    run(1, """etcdctl put /orders/1077 paid; etcdctl put /orders/1078 open; etcdctl put /orders/2000 open; etcdctl del --prefix /orders/
+        etcdctl put /orders/1078 rewritten; etcdctl put later kept""")
     wait_for('fairlead snapshot changes "$ARCHIVE" --prefix /orders/ | grep DELETE')
     with Page("runbooks/deleted-keys.md") as page:
         page.run(1, "snapshot save")
         page.run(1, "--reason")
         for variables["SOURCE"] in variables["ARCHIVE"], "incident.db":
-            run(1, "rm -rf spare; etcdctl del --prefix /orders/")
-            variables["REVISION"] = str(int(re.search(r"(\d+) DELETE", page.run(1, "snapshot changes"))[1]) - 1)
-            page.run(1, "snapshot restore")
-            spare = Command(1, page.step("fairlead store")[0])
-            until(lambda: "ready to serve client requests" in spare.output(), spare.report)
-            mirror = Command(1, page.step("make-mirror")[0])
-            wait_for("etcdctl get /orders/1077 | grep paid; etcdctl get later | grep kept")
-            page.run(1, "--keys-only")
-            mirror.stop()
-            spare.stop()
+            largest = page.run(1, "--deletions").splitlines()[-1]
+            revision, variables["PREFIX"] = re.search(r"revision (\d+) deleted 3 keys with the prefix (.*)", largest).groups()
+            variables["REVISION"] = str(int(revision) - 1)
+            page.run(1, "--dry-run")
+            assert "3 (restored 2, unchanged 0, left 1)" in page.run(1, '"$REVISION"\n')
+            assert '"Count" : 3' in page.run(1, "--keys-only")
+            run(1, "etcdctl get /orders/1077 | grep paid; etcdctl get /orders/1078 | grep rewritten; etcdctl get later | grep kept")
+            run(1, "etcdctl del /orders/1077; etcdctl del /orders/2000")
         page.run(1, "--release")
 
 
@@ -216,13 +215,18 @@ def failing_archive():
     wait_for("{ fairlead doctor || true; } | grep 'n1: this member cannot use the destination'")
     with Page("runbooks/failing-archive.md") as page:
         page.run(1, "snapshot save")
-        page.run(1, "fairlead doctor", status=1)
+        assert "see: docs/runbooks/failing-archive.md" in page.run(1, "fairlead doctor", status=1)
         run(1, "ln -s disk link; mv -T link mount")
         page.run(1, "snapshot drill")
         page.run(1, "snapshot ls")
 
 
 def expired_certificate():
+    run(1, """openssl req -new -key admin.key -subj /CN=root |
+        openssl x509 -req -CA ca.crt -CAkey ca.key -days 0 -extfile <(echo extendedKeyUsage=clientAuth) -out old-admin.crt""")
+    wait_for("{ fairlead doctor --cert old-admin.crt || true; } | grep 'client certificate old-admin.crt: expired at'")
+    printed = run(1, "fairlead doctor --cert old-admin.crt", status=1)
+    assert printed.count("see: ") == printed.count("see: docs/runbooks/expired-certificate.md") == 2, printed
     for machine in 1, 2, 3:
         run(machine, """openssl req -new -key $NAME.key -subj /CN=fairlead-member |
             openssl x509 -req -CA ca.crt -CAkey ca.key -days 0 -extfile <(echo subjectAltName=IP:$IP,IP:127.0.0.1) -out old.crt
@@ -230,7 +234,8 @@ def expired_certificate():
     wait_for("{ fairlead doctor || true; } | grep 'cannot list the members.*invalid peer certificate: Expired'")
     until(lambda: "a certificate of this member has expired" in members[1].output(), members[1].report)
     with Page("runbooks/expired-certificate.md") as page:
-        page.run(1, "--config-file", status=1)
+        for machine in 1, 2, 3:
+            assert "firewall" not in page.run(machine, "--config-file", status=1)
         page.run(1, "certs renew")
         for machine in 1, 2, 3:
             page.run(machine, "new.crt")
@@ -240,6 +245,7 @@ def expired_certificate():
 def full_quota():
     wait_for("{ head -c 700000 /dev/urandom | base64 | etcdctl put large 2>&1 || true; } | grep 'database space exceeded'")
     wait_for("etcdctl alarm list | grep NOSPACE")
+    assert "see: docs/runbooks/full-disk.md" in run(1, "fairlead doctor", status=1)
     with Page("runbooks/full-disk.md") as page:
         for text in "df -h", "compaction", "defrag", "alarm disarm":
             page.run(1, text)
@@ -268,6 +274,7 @@ def lost_disk():
                 # The store has been restored, so its token is no longer the one in the configuration.
                 until(lambda: "cluster id mismatch" in members[1].output(), members[1].report)
             wait_for_members(1, 2)
+            page.run(3, "export ETCDCTL")
             page.run(3, "systemctl stop")
             page.repair(3, "member repair")
             page.final_check()
@@ -278,10 +285,14 @@ def lost_quorum():
         for machine in 1, 2, 3:
             page.run(machine, "systemctl stop")
         run(2, f"rm -r {DATA}")
+        assert "never received data" not in page.run(1, "doctor --data-dir")
         page.run(1, "member recover")
-        run_printed_restore(page.run(1, "--salvage"))
+        salvaged = page.run(1, "--salvage")
+        page.run(1, "snapshot ls")
+        run_printed_restore(salvaged)
         page.run(1, "systemctl start")
         wait_for_members(1)
+        page.run(2, "export ETCDCTL")
         page.repair(2, "--peer-urls")
         page.repair(3, "--rejoin")
         page.final_check()

@@ -94,7 +94,7 @@ impl Backups {
                 }
                 Err(error) => {
                     failures.inc();
-                    tracing::error!(target: "archive", destination = %target.destination, %error, "cannot archive a backup");
+                    tracing::error!(target: "archive", destination = %target.destination, %error, "cannot archive a backup; see docs/runbooks/failing-archive.md");
                 }
             }
             uploaded

@@ -256,7 +256,7 @@ impl Member {
             let error = result.err().filter(|_| is_stopping || self.host.status().leading.is_some());
             if let Some(error) = &error {
                 self.metrics.failures.inc();
-                tracing::error!(target: "archive", destination = %self.target.destination, %error, "cannot archive");
+                tracing::error!(target: "archive", destination = %self.target.destination, %error, "cannot archive; see docs/runbooks/failing-archive.md");
             }
             self.health.update(|it| it.write_error = error.map(|it| it.to_string()));
             if is_stopping {

@@ -67,7 +67,7 @@ async fn raise_no_space(ctx: &Context) {
             member = format_args!("{member_id:x}"),
             size = ctx.mvcc.sizes().total,
             quota = ctx.quota.bytes(),
-            "database space quota exceeded; raised the NOSPACE alarm; compact, defragment, then disarm it"
+            "database space quota exceeded; raised the NOSPACE alarm; compact, defragment, then disarm it; see docs/runbooks/full-disk.md"
         ),
         Err(error) => tracing::warn!(%error, "database space quota exceeded; failed to raise the NOSPACE alarm"),
     }

@@ -8,6 +8,7 @@ pub mod etcdutl;
 mod member;
 mod pod;
 pub mod process;
+mod runbook;
 mod snapshot;
 pub mod store;
 mod trial;

@@ -18,9 +18,9 @@ use crate::simulated;
 const RETRY: Duration = Duration::from_millis(200);
 
 /// What an operator does about a member whose data is lost.
-pub(super) const REPLACE_ADVICE: &str = "run `etcdctl member remove` for it and `etcdctl member add`, then start it on an \
-    empty data directory with the --initial-cluster that is printed and --initial-cluster-state=existing. \
-    `fairlead member repair --force` does all that; without a quorum, run `fairlead member recover`";
+pub(super) const REPLACE_ADVICE: &str = "replace the member with `fairlead member repair --data-dir DIR --name NAME`, \
+    and add --force if the directory has old data; see docs/runbooks/lost-disk.md. If the other members have no quorum, see \
+    docs/runbooks/lost-quorum.md instead";
 
 /// The ids that the cluster has for this member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

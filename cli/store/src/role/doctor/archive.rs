@@ -4,10 +4,12 @@ use fairlead_store::archive::{REPORT_PATH, Report};
 use fairlead_store::config::Url;
 use futures::future::join_all;
 
+use super::advice::Advice;
 use super::report::{Check, Level};
 use super::sampling;
 use crate::etcd_flags::Connection;
 use crate::role::member::survey::Survey;
+use crate::role::runbook;
 
 /// A cluster without an archive gets no check, and neither do members that do not report, as etcd's.
 pub(super) async fn check(survey: &Survey, connection: &Connection) -> Vec<Check> {
@@ -30,11 +32,13 @@ fn grade(report: &Report) -> Vec<Check> {
     let Some(destination) = &report.destination else {
         let finding =
             if report.is_leading { "leads, and archives nothing" } else { "would archive nothing as the leader" };
-        return vec![check(finding).raise(Level::Fail, "giving every member the same --archive-to")];
+        let advice = Advice::new("giving every member the same --archive-to", runbook::FAILING_ARCHIVE);
+        return vec![check(finding).raise(Level::Fail, advice)];
     };
-    let advice = "docs/point-in-time.md#when-the-destination-fails";
-    let problems = report.problems.iter().map(|it| check(it).raise(Level::Fail, advice));
-    let warnings = report.warnings.iter().map(|it| check(it).raise(Level::Warn, advice));
+    let repair = Advice::new("saving a backup by hand, then removing this cause", runbook::FAILING_ARCHIVE);
+    let problems = report.problems.iter().map(|it| check(it).raise(Level::Fail, repair.clone()));
+    let attend = Advice::new("looking up this finding in the runbook's table", runbook::ARCHIVE_WARNING);
+    let warnings = report.warnings.iter().map(|it| check(it).raise(Level::Warn, attend.clone()));
     let summary = match (report.revision.zip(report.age_seconds), &report.timeline) {
         (Some((revision, age)), Some(timeline)) => {
             let form = if report.is_encrypted { "encrypted" } else { "not encrypted" };

@@ -7,7 +7,9 @@ use fairlead_store::config::{Config, Tls, Url};
 use fairlead_tls::{Certificate, PrivateKey, Purpose, Roots, VerifyError, certified_key, pem};
 use rustls::pki_types::{CertificateDer, ServerName};
 
+use super::advice::{self, Advice};
 use super::report::{Check, Level};
+use crate::etcd_flags::Connection;
 
 const DAY: i64 = 24 * 3_600;
 const RENEWAL_DAYS: i64 = 30;
@@ -54,6 +56,15 @@ pub(super) fn check(config: &Config, now: i64) -> Vec<Check> {
         });
     }
     without_repeats(checks)
+}
+
+/// The expiry of the doctor's own client certificate. A member that rejects it may only close the connection.
+pub(super) fn check_client(connection: &Connection, now: i64) -> Option<Check> {
+    let uses_tls = connection.urls().iter().any(|url| url.starts_with("https://"));
+    let (path, _) = connection.pair.as_ref().filter(|_| uses_tls)?;
+    // The attempt to connect reports a file that cannot be read.
+    let (_, chain) = read(path).ok()?;
+    Some(expiry(format!("client certificate {}", path.display()), chain.first()?, now))
 }
 
 /// One file may serve clients and peers, and be its own CA. Of equal findings, the worst stays.
@@ -146,13 +157,16 @@ pub(super) fn expiry(subject: impl ToString, certificate: &Certificate, now: i64
     let left = certificate.not_after().saturating_sub(now);
     let (finding, level, advice) = match left / DAY {
         _ if now < certificate.not_before() => {
-            ("is not valid yet".to_owned(), Level::Fail, "checking the clocks here and at the CA")
+            ("is not valid yet".to_owned(), Level::Fail, Advice::from("checking the clocks here and at the CA"))
         }
-        days if left < 0 => (format!("expired {} days ago", -days), Level::Fail, "renewing it"),
+        _ if left < 0 => {
+            let time = jiff::Timestamp::from_second(certificate.not_after()).unwrap_or_default();
+            (format!("expired at {time}"), Level::Fail, advice::renew_certificate())
+        }
         days => (
             format!("expires in {days} days"),
             if days < RENEWAL_DAYS { Level::Warn } else { Level::Ok },
-            "renewing it",
+            advice::renew_certificate(),
         ),
     };
     Check::new("cert-expiry", subject, finding).raise(level, advice)

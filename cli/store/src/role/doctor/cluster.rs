@@ -5,33 +5,41 @@ use fairlead_store::config::{Config, Url};
 use fairlead_store::fence;
 use futures::future::join_all;
 
+use super::advice::{self, Advice};
 use super::release::{self, Release};
 use super::report::{Check, Level};
-use super::{archive, links, network, replicas, sampling};
+use super::{alarms, archive, certificates, links, network, replicas, sampling};
 use crate::etcd_flags::Connection;
-use crate::program;
 use crate::role::member::survey::{Surveyed, label, survey};
+use crate::role::runbook;
 
 pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check> {
+    let own = certificates::check_client(connection, jiff::Timestamp::now().as_second());
     let survey = match survey(connection).await {
         Ok(survey) => survey,
         Err(error) => {
             let check = Check::new("cluster", connection.urls().join(","), format!("{error:#}"));
-            return vec![check.raise(Level::Fail, "checking --endpoints, the TLS flags and --user")];
+            let advice = match &own {
+                Some(Check { level: Level::Fail, advice: Some(text), runbook, .. }) => {
+                    Advice { text: text.clone(), runbook: *runbook }
+                }
+                _ => Advice::new("checking --endpoints, the TLS flags and --user", runbook::CONNECTION),
+            };
+            return own.into_iter().chain([check.raise(Level::Fail, advice)]).collect();
         }
     };
     let voters: Vec<_> = survey.members.iter().filter(|each| !each.member.is_learner).collect();
     let (healthy, all) = (voters.iter().filter(|each| each.healthy_url().is_some()).count(), voters.len());
+    let has_quorum = healthy > all / 2;
+    // Members that reject new connections may still have their quorum.
+    let has_expired = voters.iter().any(|each| each.status.as_ref().is_err_and(|error| advice::is_about_expiry(error)));
+    let without_quorum = if has_expired { advice::renew_certificate() } else { advice::no_quorum() };
     let quorum = Check::new(
         "cluster",
         format!("{:x}", survey.cluster_id),
         format!("{healthy} of {all} voting members have a leader"),
     )
-    .raise_if(
-        healthy <= all / 2,
-        Level::Fail,
-        format!("starting the other members; if their data is lost, `{} member recover`", program::name()),
-    )
+    .raise_if(!has_quorum, Level::Fail, without_quorum.clone())
     .raise_if(all % 2 == 0, Level::Warn, "an odd number of voting members: one fewer tolerates as many failures");
     let releases = join_all(survey.members.iter().map(|each| Release::fetch(each, connection))).await;
     let labelled: Vec<_> = survey.members.iter().map(|each| label(&each.member)).zip(&releases).collect();
@@ -39,6 +47,7 @@ pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check
     let members = survey.members.iter().zip(&releases);
     let members = join_all(members.map(|(each, release)| check_member(each, release, connection, config))).await;
     let (links, replicas) = tokio::join!(links::check(&survey, connection), replicas::check(&survey, connection));
+    let alarms = alarms::check(&survey, &replicas);
     let archive = archive::check(&survey, connection).await;
     let outsiders = survey.outsiders.iter().map(|(url, it)| {
         let finding = format!("not in this cluster: member {:x} of cluster {:x}", it.member_id, it.cluster_id);
@@ -46,7 +55,10 @@ pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check
             .raise(Level::Fail, "checking --endpoints; after a recovery, stopping the old cluster's members")
     });
     let checks = std::iter::once(quorum).chain(mixed).chain(outsiders).chain(members.into_iter().flatten());
-    checks.chain(links).chain(replicas).chain(archive).collect()
+    let checks = checks.chain(alarms).chain(links).chain(replicas).chain(archive).chain(own);
+    // The remedies for one member need a quorum.
+    let needs_quorum = |check: &Check| matches!(check.runbook, Some(runbook::LOST_DISK | runbook::NO_LEADER));
+    checks.map(|it| if !has_quorum && needs_quorum(&it) { it.advised(without_quorum.clone()) } else { it }).collect()
 }
 
 async fn check_member(each: &Surveyed, release: &Release, connection: &Connection, config: &Config) -> Vec<Check> {
@@ -80,8 +92,7 @@ fn status(each: &Surveyed, release: &Release) -> Check {
             return Check::new("member", subject, error).raise(Level::Fail, "--user=root");
         }
         Err(error) => {
-            return Check::new("member", subject, error)
-                .raise(Level::Fail, format!("starting it; if its data is lost, `{} member replace`", program::name()));
+            return Check::new("member", subject, error).raise(Level::Fail, advice::member_down(&each.member.name));
         }
     };
     let role = match status.leader {
@@ -90,22 +101,21 @@ fn status(each: &Surveyed, release: &Release) -> Check {
         _ => "follower",
     };
     let facts = format!("{role}, {}, {} MiB", release.describe(&status.version), status.db_size >> 20);
-    let is_nearly_full = status.db_size_quota > 0 && status.db_size > status.db_size_quota / 5 * 4;
-    let (fenced, errors): (Vec<_>, Vec<_>) = status.errors.iter().cloned().partition(|it| it == fence::MESSAGE);
+    let errors = status.errors.iter().filter(|error| alarms::parse(error).is_none()).cloned();
+    let (fenced, errors): (Vec<_>, Vec<_>) = errors.partition(|it| it == fence::MESSAGE);
     let is_fenced = !fenced.is_empty();
     let facts = if is_fenced { facts + ", fenced for the move back to etcd" } else { facts };
     Check::new("member", subject, [&[facts], &errors[..]].concat().join(", "))
+        .raise_if(is_fenced, Level::Fail, advice::fenced())
+        .raise_if(status.leader == 0, Level::Fail, advice::no_leader())
+        .raise_if(!errors.is_empty(), Level::Fail, "reading this member's log")
         .raise_if(
-            is_fenced,
-            Level::Fail,
-            format!("`{} back-to-etcd` to go on to etcd, or with --cancel to serve again", program::name()),
-        )
-        .raise_if(status.leader == 0, Level::Fail, "checking its connections to the other members")
-        .raise_if(!errors.is_empty(), Level::Fail, "removing the alarm's cause, then `etcdctl alarm disarm`")
-        .raise_if(
-            is_nearly_full,
+            alarms::is_near_quota(status),
             Level::Warn,
-            "compacting and defragmenting, or a higher --quota-backend-bytes: over 80% is used",
+            Advice::new(
+                "compacting and defragmenting, or a higher --quota-backend-bytes: over 80% is used",
+                runbook::FULL_QUOTA,
+            ),
         )
         .raise_if(each.member.is_learner, Level::Warn, "`etcdctl member promote`, once it has caught up")
 }

@@ -4,15 +4,18 @@ use std::io::ErrorKind;
 
 use fairlead_store::integrity::{Kind, Part, Problem};
 
+use super::advice::{self, Advice};
 use super::report::{Check, Level};
 use crate::program;
-use crate::role::member::location::Location;
+use crate::role::member::location::{Location, is_blank};
+use crate::role::runbook;
 
 /// The error is a warning that says why there is no stopped member to check.
 pub(super) fn check(location: &Location) -> Result<Vec<Check>, Check> {
     let directory = location.data_dir.display();
-    let unchecked =
-        |why: String, advice| Check::new("data", &directory, format!("not checked: {why}")).raise(Level::Warn, advice);
+    let unchecked = |why: String, advice: &str| {
+        Check::new("data", &directory, format!("not checked: {why}")).raise(Level::Warn, advice)
+    };
     let stopped = match location.open() {
         Ok(stopped) => stopped,
         Err(error) if error.kind() == ErrorKind::WouldBlock => {
@@ -32,8 +35,9 @@ pub(super) fn check(location: &Location) -> Result<Vec<Check>, Check> {
     if report.identity.is_none() && report.problems.is_empty() {
         // Every start leaves this file beside `member`.
         if location.data_dir.join("proxy").is_file() {
+            let repair = advice::repair_lost_disk(&location.flags(), "");
             let advice =
-                format!("putting it back, a backup, or `{} member repair {}`", program::name(), location.flags());
+                Advice::new(format!("putting it back, or {repair}; without peers, a backup"), runbook::LOST_DISK);
             return Ok(vec![Check::new("data", directory, "`member` is missing or empty").raise(Level::Fail, advice)]);
         }
         return Err(unchecked(
@@ -56,7 +60,16 @@ pub(super) fn check(location: &Location) -> Result<Vec<Check>, Check> {
         Some(problem) => failure(name, problem, location),
         None => Check::new(name, &directory, finding),
     });
-    Ok(checks.into())
+    // Only its peers know whether it is new.
+    let blank = report.identity.as_ref().filter(|_| is_blank(&stopped)).map(|own| {
+        let repair = advice::repair_lost_disk(&location.flags(), &own.name);
+        let advice = format!(
+            "starting it only if it is new; if it was started on an empty disk in place of a lost one, {repair}"
+        );
+        Check::new("data", &directory, "this member has never received data")
+            .raise(Level::Warn, Advice::new(advice, runbook::LOST_DISK))
+    });
+    Ok(checks.into_iter().chain(blank).collect())
 }
 
 fn failure(name: &'static str, problem: &Problem, location: &Location) -> Check {
@@ -67,6 +80,7 @@ fn failure(name: &'static str, problem: &Problem, location: &Location) -> Check 
         Kind::Unreadable => format!("checking the permissions and the mount; if the disk is failing, {repair}"),
         _ => format!("putting the original back, or {repair}"),
     };
+    let advice = Advice::new(advice, runbook::DAMAGED_MEMBER);
     let offset = problem.offset.map(|offset| format!("at offset {offset}: ")).unwrap_or_default();
     Check::new(name, problem.path.display(), format!("{offset}{}", problem.reason)).raise(Level::Fail, advice)
 }

@@ -33,7 +33,7 @@ fn grade(links: &Links, members: &[(u64, String)]) -> Vec<Check> {
         } else {
             Check::new("link", subject, format!("cannot connect to {peer}")).raise(
                 Level::Warn,
-                format!("starting {peer}, or checking the network: while one leads, the other fails writes"),
+                format!("checking the network, unless {peer} is down: while one leads, the other fails writes"),
             )
         }
     });

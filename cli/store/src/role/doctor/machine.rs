@@ -9,6 +9,7 @@ use fairlead_store::config::{Config, Url};
 use fairlead_store::net::{self, Listener};
 use rustix::process::{Resource, getrlimit};
 
+use super::advice;
 use super::report::{Check, Level};
 
 /// etcd's hardware guide asks for a 99th percentile below this.
@@ -97,7 +98,7 @@ fn grade_free_space(directory: &Path, free: u64, config: &Config) -> Check {
     let advice =
         format!("{} MiB, for the quota and a snapshot of that size; or a lower --quota-backend-bytes", wanted >> 20);
     Check::new("disk", directory.display(), format!("{} MiB free", free >> 20))
-        .raise_if(free < FREE_BYTES_MIN, Level::Fail, "freeing space: a member rejects writes on a full disk")
+        .raise_if(free < FREE_BYTES_MIN, Level::Fail, advice::full_disk())
         .raise_if(free < wanted, Level::Warn, advice)
 }
 

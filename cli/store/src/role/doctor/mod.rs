@@ -3,6 +3,8 @@
 //! Contacts only the addresses in the settings and those that the cluster lists. Writes nothing but one unnamed temporary file.
 //! Exit status: 0 if no check failed, 1 if one did, 2 for wrong settings.
 
+mod advice;
+mod alarms;
 mod archive;
 mod certificates;
 mod cluster;

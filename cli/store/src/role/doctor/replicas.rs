@@ -10,9 +10,8 @@ use fairlead_store::config::Url;
 use futures::future::join_all;
 
 use super::report::{Check, Level};
-use super::sampling;
+use super::{advice, sampling};
 use crate::etcd_flags::Connection;
-use crate::program;
 use crate::role::member::survey::{Survey, label};
 
 /// With default flags, a member without a quorum gives its reason after 7 s.
@@ -41,11 +40,7 @@ async fn ask(subject: String, url: &str, revision: i64, connection: &Connection)
 }
 
 fn readiness(subject: &str, page: anyhow::Result<Vec<u8>>) -> Check {
-    let failed = |why: &str| {
-        let is_fenced = why.contains(fairlead_store::fence::MESSAGE);
-        let advice = if is_fenced { "docs/back-to-etcd.md" } else { "reading this member's log" };
-        Check::new("ready", subject, why).raise(Level::Fail, advice)
-    };
+    let failed = |why: &str| Check::new("ready", subject, why).raise(Level::Fail, advice::not_ready(why));
     let unchecked = |why: &str| {
         Check::new("ready", subject, format!("not checked: {why}"))
             .raise(Level::Warn, "/readyz or /health at its HTTP URL")
@@ -65,7 +60,7 @@ fn readiness(subject: &str, page: anyhow::Result<Vec<u8>>) -> Check {
 
 fn compare(replica: &Replica, all: &[Replica], revision: i64) -> Check {
     let check = |finding: String| Check::new("hash", &replica.ready.subject, finding);
-    let repair = format!("a backup of each side, then `{} member repair --force` on the wrong one", program::name());
+    let repair = advice::other_data();
     let again = "running this again; a large store needs a higher --command-timeout";
     let own = match &replica.hash {
         Ok(own) => own,

@@ -2,6 +2,9 @@
 
 use serde::Serialize;
 
+use super::advice::{self, Advice};
+use crate::role::runbook;
+
 /// How a check ended, best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -22,20 +25,31 @@ pub(super) struct Check {
     pub(super) finding: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) advice: Option<String>,
+    /// Every failure has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) runbook: Option<&'static str>,
 }
 
 impl Check {
     /// A check that has passed.
     pub(super) fn new(name: &'static str, subject: impl ToString, finding: impl ToString) -> Check {
-        Check { level: Level::Ok, name, subject: subject.to_string(), finding: finding.to_string(), advice: None }
+        let (subject, finding) = (subject.to_string(), finding.to_string());
+        Check { level: Level::Ok, name, subject, finding, advice: None, runbook: None }
     }
 
     /// Raises the level, with `advice`, unless it is that high already.
-    pub(super) fn raise(self, level: Level, advice: impl ToString) -> Check {
-        if level > self.level { Check { level, advice: Some(advice.to_string()), ..self } } else { self }
+    pub(super) fn raise(self, level: Level, advice: impl Into<Advice>) -> Check {
+        if level > self.level { Check { level, ..self }.advised(advice.into()) } else { self }
     }
 
-    pub(super) fn raise_if(self, condition: bool, level: Level, advice: impl ToString) -> Check {
+    /// Replaces the advice. Any check can meet an expired certificate, and renewing it is then the remedy.
+    pub(super) fn advised(self, given: Advice) -> Check {
+        let chosen = if advice::is_about_expiry(&self.finding) { advice::renew_certificate() } else { given };
+        let runbook = chosen.runbook.or((self.level == Level::Fail).then_some(runbook::DOCTOR));
+        Check { advice: Some(chosen.text), runbook, ..self }
+    }
+
+    pub(super) fn raise_if(self, condition: bool, level: Level, advice: impl Into<Advice>) -> Check {
         if condition { self.raise(level, advice) } else { self }
     }
 }
@@ -50,14 +64,34 @@ pub(super) fn json(checks: &[Check]) -> String {
 
 pub(super) fn text(checks: &[Check]) -> String {
     let word = |level| ["ok", "warn", "FAIL"][level as usize];
-    let lines = checks.iter().map(|Check { level, name, subject, finding, advice }| {
-        let advice = advice.as_ref().map(|advice| format!("{:19}try: {advice}\n", "")).unwrap_or_default();
+    let lines = checks.iter().map(|Check { level, name, subject, finding, advice, runbook }| {
+        let lines = [
+            Some(format!("{:<5} {name:<12} {subject}: {finding}", word(*level))),
+            advice.as_ref().map(|advice| format!("{:19}try: {advice}", "")),
+            runbook.map(|runbook| format!("{:19}see: {runbook}", "")),
+        ];
         // Part of this text comes from the network.
-        let line = format!("{subject}: {finding}").replace(char::is_control, " ");
-        format!("{:<5} {name:<12} {line}\n{advice}", word(*level))
+        lines.into_iter().flatten().map(|line| line.replace(char::is_control, " ") + "\n").collect::<String>()
     });
     let [passed, warnings, failed] =
         [Level::Ok, Level::Warn, Level::Fail].map(|level| checks.iter().filter(|check| check.level == level).count());
     let lines: String = lines.collect();
     format!("{lines}\nverdict: {} (passed {passed}, warnings {warnings}, failed {failed})\n", word(verdict(checks)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_failure_names_a_runbook_and_an_expired_certificate_names_its_own() {
+        let shown = |level, finding: &str| text(&[Check::new("port", "url", finding).raise(level, "the firewall")]);
+        assert!(!shown(Level::Warn, "refused").contains("see: "));
+        assert!(shown(Level::Fail, "refused").contains(&format!("see: {}\n", runbook::DOCTOR)));
+        for finding in ["invalid peer certificate: Expired", "received fatal alert: CertificateExpired"] {
+            let text = shown(Level::Fail, finding);
+            assert!(text.contains("certs renew") && text.contains(runbook::EXPIRED_CERTIFICATE), "{text}");
+            assert!(!text.contains("firewall"), "{text}");
+        }
+    }
 }

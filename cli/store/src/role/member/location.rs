@@ -13,6 +13,11 @@ use crate::etcd_flags::Connection;
 /// The file in a data directory that records an unfinished `member repair`.
 pub(crate) const JOURNAL: &str = "repair.json";
 
+/// Whether the directory is intact but has no data, as after a start on an empty disk.
+pub(crate) fn is_blank(stopped: &Stopped) -> bool {
+    stopped.report.problems.is_empty() && stopped.position().is_some_and(|it| !it.has_data())
+}
+
 pub(crate) struct Location {
     /// The store's own data directory.
     pub(crate) data_dir: PathBuf,

@@ -70,9 +70,11 @@ pub(super) fn check_removal(members: &[Surveyed], old: u64) -> anyhow::Result<()
     let unhealthy = unhealthy.join("; ");
     ensure!(
         responding(&voters) > voters.len() / 2,
-        "the cluster has no quorum: {} of {} voting members respond. Start the others, or run `member recover`. {unhealthy}",
+        "the cluster has no quorum: {} of {} voting members respond. Start those that still have their data, or run \
+         `member recover`; see {}. {unhealthy}",
         responding(&voters),
-        voters.len()
+        voters.len(),
+        crate::role::runbook::LOST_QUORUM
     );
     ensure!(
         responding(&remaining) > remaining.len() / 2,

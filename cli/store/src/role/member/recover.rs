@@ -1,7 +1,9 @@
 //! `fairlead member recover`: collects the log positions of a lost quorum's survivors, and prints what to do. Changes nothing.
 
+use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fairlead_store::config::Url;
@@ -15,6 +17,7 @@ use crate::etcd_flags::Connection;
 use crate::role::doctor::sampling;
 
 const REPORT_BYTES_MAX: u64 = 1 << 20;
+const NAMES_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -53,7 +56,9 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     urls.dedup();
     for (url, response) in urls.iter().zip(join_all(urls.iter().map(|url| running(url, &connection))).await) {
         match response {
-            Ok(survivor) => found.push(survivor),
+            Ok(survivor) => {
+                found.push(Survivor { names: names(url, &connection).await.unwrap_or_default(), ..survivor })
+            }
             Err(error) => eprintln!("no position from {url}: {error:#}"),
         }
     }
@@ -75,14 +80,22 @@ fn stopped(location: &Location) -> Result<(Survivor, Vec<String>)> {
     let peers =
         stopped.members().into_iter().filter(|it| it.id != position.member).flat_map(|it| it.client_ur_ls).collect();
     let damage = stopped.report.problems.first().map(ToString::to_string);
-    Ok((Survivor { position, url: None, directory_flags: Some(location.flags()), damage }, peers))
+    let names = stopped.members().into_iter().map(|it| (it.id, it.name)).collect();
+    Ok((Survivor { position, url: None, directory_flags: Some(location.flags()), damage, names }, peers))
+}
+
+/// The members' names, if the running member at `url` lists them at once. Without a quorum, it may not.
+async fn names(url: &str, connection: &Connection) -> Option<BTreeMap<u64, String>> {
+    let client = connection.client(&[url.to_owned()]).ok()?;
+    let list = tokio::time::timeout(NAMES_TIMEOUT, client.member_list(false)).await.ok()?.ok()?;
+    Some(list.members.into_iter().map(|it| (it.id, it.name)).collect())
 }
 
 pub(super) async fn running(url: &str, connection: &Connection) -> Result<Survivor> {
     let body = sampling::get(&Url::parse(url.trim_end_matches('/'))?, POSITION_PATH, connection).await?;
     let position = serde_json::from_slice(&body);
     let position = position.ok().context("it RUNS, but is etcd or an older release; stop it and use --data-dir")?;
-    Ok(Survivor { position, url: Some(url.to_owned()), directory_flags: None, damage: None })
+    Ok(Survivor { position, url: Some(url.to_owned()), directory_flags: None, damage: None, names: BTreeMap::new() })
 }
 
 fn read_report(path: &Path) -> Result<Vec<Survivor>> {

@@ -14,13 +14,14 @@ use fairlead_store::recovery::Stopped;
 use serde::{Deserialize, Serialize};
 
 use super::etcdctl::{Flags, time_limit};
-use super::location::{JOURNAL, Location};
+use super::location::{JOURNAL, Location, is_blank};
 use super::plan::{self, Plan};
 use super::replace::{self, Goal};
 use super::survey::{Survey, label, survey};
 use super::{recover, salvage};
 use crate::etcd_flags::Connection;
 use crate::program;
+use crate::role::runbook;
 
 const GIVE_UP: &str = "To give up this directory's data, add --rejoin if the cluster was restored; otherwise move its \
     contents away and repair with --name";
@@ -149,11 +150,6 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     replace_member(args, &location, stopped, &journal, (connection, cluster)).await
 }
 
-/// Whether the directory is intact but has no data, as after a start on an empty disk.
-fn is_blank(stopped: &Stopped) -> bool {
-    stopped.report.problems.is_empty() && stopped.position().is_some_and(|it| !it.has_data())
-}
-
 /// Prints the damage, and returns whether there is anything to do.
 fn check_damage(stopped: &Stopped, location: &Location, is_forced: bool) -> Result<bool> {
     let report = &stopped.report;
@@ -179,20 +175,34 @@ async fn find_peers(stopped: &Stopped, connection: &mut Connection) -> Result<Op
     let (members, own) = (stopped.members(), stopped.report.identity.as_ref().map(|identity| identity.member));
     let peers: Vec<_> = members.iter().filter(|it| members.len() > 1 && !it.is_learner && Some(it.id) != own).collect();
     connection.endpoints.extend(peers.iter().flat_map(|peer| peer.client_ur_ls.iter().cloned()));
+    let holds_member = own.is_some() || !stopped.report.problems.is_empty();
+    ensure!(
+        !connection.endpoints.is_empty() || (holds_member && peers.is_empty()),
+        "nothing was changed: no peer was contacted, because the directory does not have their client URLs. Set --endpoints \
+         and the TLS flags, or their ETCDCTL_* variables; see {}. Without peers, restore a backup",
+        runbook::CONNECTION
+    );
+    let lacks_certificate =
+        connection.pair.is_none() && connection.urls().iter().any(|url| url.starts_with("https://"));
     let failure = match survey(connection).await {
         Ok(cluster) => return Ok(Some(cluster)),
         Err(_) if connection.endpoints.is_empty() => "set --endpoints to the client URL of a peer".to_owned(),
+        Err(error) if lacks_certificate => format!(
+            "{error:#}. This command has no client certificate: if the members require one, set --cacert, --cert and --key, \
+             or their ETCDCTL_* variables"
+        ),
         Err(error) => format!("{error:#}"),
     };
     ensure!(
-        own.is_some() || !stopped.report.problems.is_empty(),
+        holds_member,
         "the directory holds no member, and no peer responds: {failure}. Without peers, restore a backup"
     );
     ensure!(
         peers.is_empty(),
-        "nothing was changed: none of this member's peers responds: {failure}\nStart them, or check the TLS flags and --user. \
-         If their quorum is lost, run `{} member recover`. If all their data is lost, add --salvage",
-        program::name()
+        "nothing was changed: none of this member's peers responds: {failure}\nIf they run, check the TLS flags and \
+         --user; see {}. If they are down, see {}. If all their data is lost, add --salvage",
+        runbook::CONNECTION,
+        runbook::LOST_QUORUM
     );
     if members.is_empty() {
         eprintln!("the list of members cannot be read, and no peer responds: {failure}");

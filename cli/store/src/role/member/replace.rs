@@ -184,7 +184,13 @@ impl Replacement<'_> {
                 }
                 Ok(false) => {}
                 Err(error) if error.downcast_ref().is_some_and(is_passing) => {
-                    self.report(format!("retrying: {error:#}"))
+                    let error = format!("{error:#}");
+                    let note = if error.contains("unhealthy cluster") {
+                        " (this is normal until the members have been connected for five seconds)"
+                    } else {
+                        ""
+                    };
+                    self.report(format!("retrying: {error}{note}"))
                 }
                 Err(error) => return Err(error),
             }

@@ -10,6 +10,7 @@ use fairlead_store::recovery::{Salvage, Salvaged, Stopped, quoted, quoted_path};
 
 use super::location::Location;
 use crate::program;
+use crate::role::runbook;
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Without peers")]
@@ -47,7 +48,13 @@ pub(super) fn run(stopped: &Stopped, location: &Location, options: &Options) -> 
     } else if !options.best_effort {
         writeln!(out, "--best-effort may save more, as a state that never existed")?;
     }
-    if saved.members.len() > 1 {
+    if saved.members.len() > 1 && options.is_requested {
+        writeln!(
+            out,
+            "other members or an archive may have newer data; {} shows how to compare them",
+            runbook::LOST_QUORUM
+        )?;
+    } else if saved.members.len() > 1 {
         let urls: Vec<_> = saved.members.iter().flat_map(|member| member.client_ur_ls.iter().cloned()).collect();
         let endpoints = quoted(&urls.join(","));
         writeln!(

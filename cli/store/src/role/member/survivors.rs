@@ -4,12 +4,14 @@
 //! of the others has.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, ensure};
 use fairlead_store::recovery::{Position, quoted};
 use serde::{Deserialize, Serialize};
 
 use crate::program;
+use crate::role::runbook;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Survivor {
@@ -19,6 +21,9 @@ pub(super) struct Survivor {
     /// Of one that is stopped.
     pub(super) directory_flags: Option<String>,
     pub(super) damage: Option<String>,
+    /// The names of its cluster's members by id, as far as they are known.
+    #[serde(default)]
+    pub(super) names: BTreeMap<u64, String>,
 }
 
 impl Survivor {
@@ -100,7 +105,11 @@ fn steps(survivors: &[Survivor], first: &Survivor) -> Vec<String> {
     }
     let mut lines = vec![format!("{counted}, which is no quorum. Continue from {}.", best.label())];
     let unseen = voters.iter().filter(|id| survivors.iter().all(|it| it.position.member != **id));
-    let unseen: Vec<_> = unseen.map(|id| format!("{id:x}")).collect();
+    let label = |id: &u64| match survivors.iter().find_map(|it| it.names.get(id).filter(|name| !name.is_empty())) {
+        Some(name) => format!("{} ({id:x})", name.escape_debug()),
+        None => format!("{id:x}"),
+    };
+    let unseen: Vec<_> = unseen.map(label).collect();
     if !unseen.is_empty() {
         lines.push(format!("Not compared: {}. Go on only if their data is lost for good.", unseen.join(", ")));
     }
@@ -111,17 +120,20 @@ fn steps(survivors: &[Survivor], first: &Survivor) -> Vec<String> {
     }
     // Unlike --force-new-cluster, a restore can bump the revision, so that no client sees one number used for two writes.
     lines.extend([
-        "\n1. Stop all members, and keep the lost ones from starting.".to_owned(),
-        "2. Run this, then the restore that it prints, which bumps the revision. Start that member as usual."
+        format!("\nThese are the steps of {} in short:", runbook::LOST_QUORUM),
+        "1. Stop all members, and keep the lost ones from starting.".to_owned(),
+        "2. Save its data. If `snapshot ls` shows a higher revision in your archive, restore the archive instead."
             .to_owned(),
         best.repair("--salvage"),
-        "3. Bring back the others one at a time, and start each when its command says so.".to_owned(),
+        "3. Run the restore that step 2 prints, which bumps the revision. Start that member as usual.".to_owned(),
+        "4. Bring back the others one at a time, and start each when its command says so.".to_owned(),
     ]);
     lines.extend(
         survivors.iter().filter(|it| it.position.member != best.position.member).map(|it| it.repair("--rejoin")),
     );
     lines.push(format!(
-        "     # for a lost disk\n     {} member repair --data-dir DIR --name NAME --peer-urls URLS --endpoints {}",
+        "     # for a lost disk; USER is the user that runs the member\n     install -d -o USER -g USER -m 700 DIR\n     \
+         {} member repair --data-dir DIR --name NAME --peer-urls URLS --endpoints {}",
         program::name(),
         quoted(best.url.as_deref().unwrap_or("URL"))
     ));
@@ -140,7 +152,8 @@ mod tests {
             [position.member, position.term, position.index] = [(); 3].map(|()| numbers.next().unwrap());
             (position.name, position.voters) = ("m".into(), (1..=5).collect());
             (position.has_quorum, position.cluster) = (text.ends_with('+'), text.ends_with('?').into());
-            Survivor { position, url: None, directory_flags: None, damage: text.ends_with('!').then(String::new) }
+            let (damage, names) = (text.ends_with('!').then(String::new), BTreeMap::from([(4, "n4".to_owned())]));
+            Survivor { position, url: None, directory_flags: None, damage, names }
         };
         advise(text.split(' ').map(survivor).collect()).unwrap_or_else(|error| error.to_string())
     }
@@ -150,7 +163,7 @@ mod tests {
         let survivor = |disks: [(u64, u64); 2]| {
             let mut position = Position::default();
             (position.member, position.term, position.incarnations) = (disks[0].0, 2, disks.into());
-            Survivor { position, url: None, directory_flags: None, damage: None }
+            Survivor { position, url: None, directory_flags: None, damage: None, names: BTreeMap::new() }
         };
         let is_compared = |other| advise(vec![survivor([(1, 10), (4, 40)]), survivor(other)]).is_ok();
         assert!(is_compared([(2, 20), (1, 10)]), "a member that has been replaced since");
@@ -161,7 +174,7 @@ mod tests {
     #[test]
     fn a_new_cluster_is_founded_only_without_a_quorum_and_from_the_newest_intact_log() {
         for (survivors, expected, is_founded) in [
-            ("1.2.8 2.2.9", "Continue from m (2).\nNot compared: 3, 4, 5.", true),
+            ("1.2.8 2.2.9", "Continue from m (2).\nNot compared: 3, n4 (4), 5.", true),
             ("1.2.90 2.3.9", "Continue from m (2)", true),
             ("1.2.8 2.2.8 9.2.9", "Continue from m (9)", true),
             ("1.2.8 1.2.8 2.2.8 3.0.0", "2 of 5", true),

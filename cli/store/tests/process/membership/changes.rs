@@ -79,7 +79,7 @@ async fn a_member_with_an_emptied_disk_is_replaced_as_the_error_advises() {
     wiped.kill().await;
     std::fs::remove_dir_all(wiped.path("data")).unwrap();
     let error = wiped.fails_with("--initial-cluster-state=existing").await;
-    assert!(error.contains("has already been bootstrapped") && error.contains("member remove"), "{error}");
+    assert!(error.contains("has already been bootstrapped") && error.contains("runbooks/lost-disk.md"), "{error}");
 
     remove(&cluster, id).await;
     assert_ne!(wiped.join("m2", &cluster).await, id);

@@ -87,8 +87,11 @@ async fn the_repair_of_a_corrupt_member_ends_its_alarm() {
     let (action, alarm) = (pb::alarm_request::AlarmAction::Activate.into(), pb::AlarmType::Corrupt.into());
     other.client().alarm(pb::AlarmRequest { action, member_id, alarm }).await.unwrap();
     let doctor = format!("doctor --endpoints={}", url(other.client_port));
-    run(other, &doctor, 1, "data_corruption failed: alarm activated: CORRUPT").await;
+    let report = run(other, &doctor, 1, "data_corruption failed: alarm activated: CORRUPT").await;
+    assert!(line_with(&report, "FAIL  alarm").ends_with(&format!(" ({member_id:x}): CORRUPT")), "{report}");
+    assert!(!report.contains("memberID"), "{report}");
     follower.kill().await;
+    run(other, &doctor, 1, "see: docs/runbooks/lost-disk.md").await;
     bring_back(follower, "etcd member repair --data-dir=d --force").await;
     other.client().put(kv::put("key", "value")).await.unwrap();
 }
@@ -100,4 +103,13 @@ async fn a_member_that_is_cut_off_writes_no_backup() {
     assert!(node.logs(&["wrote a backup"]).await);
     peer.kill().await;
     assert!(node.logs(&["cannot write a backup", "quorum"]).await, "{}", node.log());
+}
+
+#[tokio::test]
+async fn without_a_quorum_the_doctor_suggests_no_repair() {
+    let [node, mut peer] = started("").await;
+    peer.kill().await;
+    let doctor = format!("doctor --endpoints={}", url(node.client_port));
+    let report = run(&node, &doctor, 1, "see: docs/runbooks/lost-quorum.md").await;
+    assert!(!report.contains("member repair") && !report.contains("lost-disk.md"), "{report}");
 }

@@ -93,6 +93,8 @@ async fn members_that_began_anew_on_empty_disks_are_no_survivors_and_can_be_repa
     let alone = format!("member recover --endpoints={} --command-timeout=50s", url(second.client_port));
     run(second, &alone, 0, "No survivor is intact").await;
     second.kill().await;
+    run(second, "doctor --data-dir=d", 0, "this member has never received data").await;
+    run(second, "member repair --data-dir=d --name=m2", 1, "no peer was contacted").await;
     shell(second, "cp -a d blank").await;
     first.spawn().await;
     second.spawn().await;
@@ -110,7 +112,8 @@ async fn members_that_began_anew_on_empty_disks_are_no_survivors_and_can_be_repa
     }
     let both = format!("member recover --data-dir=d --data-dir={}", first.path("d").display());
     run(survivor, &both, 1, "shares no history").await;
-    run(survivor, "member recover --data-dir=d", 0, "Continue from m0").await;
+    let advice = run(survivor, "member recover --data-dir=d", 0, "Continue from m0").await;
+    assert!(super::line_with(&advice, "Not compared").contains("m1 ("), "{advice}");
 
     survivor.add("--force-new-cluster");
     survivor.start().await;
