@@ -157,6 +157,32 @@ async fn a_request_that_cannot_be_met_gets_an_event_and_changes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_freed_address_is_reused_last_and_by_another_namespace_only_after_a_minute_or_on_request() {
+    let cluster = Cluster::new();
+    let mut running = start(&cluster, POOL);
+    let settled = async |seconds| {
+        cluster.advance(seconds).await;
+        shown(&cluster).replace("192.0.2.", "")
+    };
+    for expected in ["a=1", "a=2", "a=1"] {
+        create(&cluster, "a", "");
+        assert_eq!(settled(1).await, expected);
+        cluster.delete::<Service>("a");
+        assert_eq!(settled(1).await, "");
+    }
+    drop(std::mem::replace(&mut running, start(&cluster, POOL)));
+    create(&cluster, "b, namespace: other", "");
+    create(&cluster, "c, namespace: other", "loadBalancerIP: 192.0.2.2");
+    assert_eq!(settled(50).await, "b= c=2");
+    assert_event(
+        &cluster,
+        "PoolExhausted: every free IPv4 address of the pool 192.0.2.1-192.0.2.2 was another namespace's within the last 60 s",
+    );
+    assert_eq!(settled(45).await, "b=1 c=2");
+    assert_consistent(&cluster);
+}
+
+#[tokio::test(start_paused = true)]
 async fn each_class_is_served_by_its_own_manager_only() {
     let cluster = Cluster::new();
     let _default = start(&cluster, POOL);

@@ -21,6 +21,7 @@ use fairlead_typed::networking_v1::{IPAddress, ParentReference, ServiceCIDR};
 use ipnet::IpNet;
 
 use super::Pool;
+use super::history::History;
 use super::plan::{Uses, in_status, plan, requested};
 use crate::provider::{Error, LoadBalancers};
 
@@ -46,6 +47,7 @@ pub(super) struct Addresses {
     nodes: Lister<Node>,
     service_cidrs: Lister<ServiceCIDR>,
     recorder: Recorder,
+    history: History,
 }
 
 /// The addresses that no other Service is given unless it asks for them.
@@ -102,7 +104,8 @@ impl Addresses {
             }
         });
         let (nodes, service_cidrs) = (controller.lister(), controller.lister());
-        Addresses { pool, claims, services, nodes, service_cidrs, recorder: controller.recorder("service-controller") }
+        let recorder = controller.recorder("service-controller");
+        Addresses { pool, claims, services, nodes, service_cidrs, recorder, history: History::new() }
     }
 
     /// The parts of the pool that are the addresses of nodes, pods or cluster IPs.
@@ -183,7 +186,7 @@ impl LoadBalancers for Addresses {
                 own.extend(claim.filter(|claim| owner(claim).as_ref() == Some(&key)).map(|_| address));
             }
         }
-        let mut lost = BTreeMap::<IpAddr, Key>::new();
+        let (mut lost, mut freed) = (BTreeMap::<IpAddr, Key>::new(), Vec::new());
         while lost.len() < COLLISIONS_MAX {
             let addresses = {
                 let holder = |address| lost.get(&address).cloned().or_else(|| self.holder(address, &key));
@@ -191,7 +194,13 @@ impl LoadBalancers for Addresses {
                 plan(
                     service,
                     &self.pool,
-                    &Uses { own: &own, holder: &holder, is_requested: &is_requested, overlaps: &overlaps },
+                    &Uses {
+                        own: &own,
+                        holder: &holder,
+                        is_requested: &is_requested,
+                        overlaps: &overlaps,
+                        freed: &freed,
+                    },
                 )?
             };
             // A cached claim may have been deleted since. That is harmless only for an address that is published already.
@@ -201,6 +210,13 @@ impl LoadBalancers for Addresses {
             // A claim for an outdated version would only be released again. The newer version's event brings the key back.
             if !new.is_empty() && !is_current(&key, Some(service), writer).await? {
                 return Ok(service.status().load_balancer().clone());
+            }
+            // An address is in the history before its claim is deleted. So this read, which follows the plan, misses none.
+            if !new.is_empty() {
+                let known = std::mem::replace(&mut freed, self.history.read(writer).await?);
+                if freed.iter().any(|each| new.contains(&each.address) && !known.contains(each)) {
+                    continue;
+                }
             }
             let Some((address, holder)) = self.claim_all(&new, service, writer).await? else {
                 let ingress =
@@ -240,6 +256,9 @@ impl LoadBalancers for Addresses {
             return Ok(());
         }
         for claim in unused {
+            if let Ok(address) = claim.name().parse() {
+                self.history.add(address, key.namespace(), writer).await?;
+            }
             writer.delete(&*claim).await?;
         }
         Ok(())

@@ -3,6 +3,7 @@
 //! It has no routes, which the pod network sets up itself, and leaves it to the nodes to announce the addresses.
 
 mod addresses;
+mod history;
 mod ingress_ports;
 mod inventory;
 mod node_addresses;

@@ -1,8 +1,10 @@
 //! Chooses a Service's addresses, one per IP family. No I/O.
 //!
 //! For each family it takes the requested address, else the one in the status, else one that the Service has already claimed,
-//! else the first free one. A claimed address in the status stays even if the pool no longer has it.
+//! else the first that was never used, else the one that was freed longest ago.
+//! A claimed address in the status stays even if the pool no longer has it.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use fairlead_client::cache::Key;
@@ -11,6 +13,7 @@ use fairlead_typed::core_v1::Service;
 use ipnet::IpNet;
 
 use super::Pool;
+use super::history::{Freed, QUARANTINE_SECONDS};
 use crate::provider::Error;
 
 /// Like `spec.loadBalancerIP`, but for an address of each family.
@@ -26,6 +29,8 @@ pub(super) struct Uses<'a> {
     pub(super) is_requested: &'a dyn Fn(IpAddr) -> bool,
     /// The parts of the pool that serve another purpose, with that purpose.
     pub(super) overlaps: &'a [(IpNet, String)],
+    /// The addresses that Services have had, the one that was freed longest ago first.
+    pub(super) freed: &'a [Freed],
 }
 
 fn rejected(reason: &'static str, message: String) -> Error {
@@ -114,7 +119,22 @@ fn choose(is_ipv4: bool, service: &Service, pool: &Pool, uses: &Uses<'_>) -> Res
             .or_else(|| ((uses.holder)(address).is_some() || (uses.is_requested)(address)).then(|| address.into()))
     };
     let kept = shown.chain(claimed).find(|address| address.is_ipv4() == is_ipv4);
-    kept.or_else(|| pool.first_free(is_ipv4, occupant)).ok_or_else(|| match pool.has_family(is_ipv4) {
+    let used: BTreeSet<_> = uses.freed.iter().map(|freed| freed.address).collect();
+    let unused = || pool.first_free(is_ipv4, |address| occupant(address).or(used.get(&address).map(|it| (*it).into())));
+    let is_free =
+        |address: IpAddr| address.is_ipv4() == is_ipv4 && pool.contains(address) && occupant(address).is_none();
+    let freed = || uses.freed.iter().filter(|freed| is_free(freed.address));
+    let is_allowed =
+        |freed: &&Freed| freed.reserved_for.as_ref().is_none_or(|namespace| namespace == service.namespace());
+    let oldest = || freed().find(is_allowed).map(|freed| freed.address);
+    kept.or_else(unused).or_else(oldest).ok_or_else(|| match pool.has_family(is_ipv4) {
+        true if freed().next().is_some() => rejected(
+            "PoolExhausted",
+            format!(
+                "every free {} address of the pool {pool} was another namespace's within the last {QUARANTINE_SECONDS} s",
+                family(is_ipv4)
+            ),
+        ),
         true => rejected("PoolExhausted", format!("every {} address of the pool {pool} is in use", family(is_ipv4))),
         false => rejected("PoolExhausted", format!("the pool {pool} has no {} addresses", family(is_ipv4))),
     })
