@@ -27,6 +27,7 @@ pub(super) const DATA: &[&str] = &[
 ];
 pub(super) const ROOT: &[&str] = &[
     "nodeagent.lock|runtime|run|retained-logs|created-volumes|dataplane.log*|device-allocations*|image-pulls.*|.tmpRANDOM",
+    "announcements|announcements.tmp",
     "pods/UID",
     "plugins/kubernetes.io",
     "plugins/*/*.sock",

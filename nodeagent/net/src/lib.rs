@@ -114,4 +114,6 @@ pub struct Options {
     pub trusted_proxies: Vec<IpNet>,
     /// Whether pod traffic reaches other nodes through WireGuard, whatever the backend is.
     pub wireguard: bool,
+    /// The node agent's directory. Without it, a restart forgets what the announcement of load balancers' addresses has learned.
+    pub root_dir: Option<PathBuf>,
 }

@@ -264,7 +264,7 @@ impl Network {
             }
         };
         let (proxy, announce) =
-            (self.run_proxy(context, problems), crate::announce::run(&self.settings, context, problems));
+            (self.run_proxy(context, problems), crate::announce::run(&self.settings, &self.options, context, problems));
         let firewall = checks::firewall(cluster, problems);
         tokio::join!(keep_rules, proxy, announce, firewall, self.run_policy(context, problems, sandboxes));
     }

@@ -200,7 +200,7 @@ impl Config {
             serving: serving(values)?,
             server: server(values)?,
             attachment: network::attachment(values, &runtime)?,
-            network_options: network::options(values)?,
+            network_options: network::options(values, &root_dir)?,
             eviction: resources::eviction(values)?,
             images: resources::images(values)?,
             demands: Demands {

@@ -107,8 +107,9 @@ fn backend_name(values: &Values) -> Result<&str, String> {
     values.choice("network-backend", &[&Backend::NAMED.map(|(name, _)| name)[..], &["wireguard"]].concat())
 }
 
-pub(super) fn options(values: &Values) -> Result<Options, String> {
+pub(super) fn options(values: &Values, root_dir: &std::path::Path) -> Result<Options, String> {
     let mut options = Options::default();
+    options.root_dir = Some(root_dir.to_owned());
     options.trusted_proxies = values.parsed_list("ingress-trusted-proxy")?;
     options.wireguard = backend_name(values)? == "wireguard";
     Ok(options)

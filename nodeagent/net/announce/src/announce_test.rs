@@ -31,6 +31,8 @@ struct Machine {
     namespace: Namespace,
     _pod: Namespace,
     problems: Arc<Mutex<Vec<String>>>,
+    /// Has the agent's record.
+    directory: tempfile::TempDir,
     agent: Option<(CancellationToken, std::thread::JoinHandle<()>)>,
 }
 
@@ -39,10 +41,10 @@ impl Machine {
     fn start(&mut self, cluster: &Cluster) {
         let (name, client, problems) = (self.name.clone(), cluster.client(), Arc::clone(&self.problems));
         let stop = CancellationToken::new();
-        let shutdown = stop.clone();
+        let (shutdown, record) = (stop.clone(), self.directory.path().join("record"));
         let agent = async move {
             let context = Context::new(client, shutdown);
-            let announce = crate::run(&name, &context, |new| *problems.lock().unwrap() = new);
+            let announce = crate::run_with_record(&name, &context, &record, |new| *problems.lock().unwrap() = new);
             tokio::join!(
                 Proxy::new(Config::new(&name), &context).run(),
                 context.shutdown().run_until_cancelled(announce)
@@ -114,7 +116,8 @@ impl Lab {
             let pod = namespace.attach("to-pod", &[&format!("100.64.{number}.2")]);
             pod.serve(&name, &[8080]);
             cluster.create(node(number, "True"));
-            let mut machine = Machine { name, namespace, _pod: pod, problems: Arc::default(), agent: None };
+            let directory = tempfile::tempdir().unwrap();
+            let mut machine = Machine { name, namespace, _pod: pod, problems: Arc::default(), directory, agent: None };
             machine.start(&cluster);
             machine
         };
@@ -386,6 +389,54 @@ async fn a_stale_node_leaves_the_address_of_a_deleted_service_alone_unless_its_a
 }
 
 #[tokio::test]
+async fn a_withdrawn_address_is_closed_to_a_client_that_keeps_its_arp_entry_and_to_pods() {
+    fairlead_nft::skip_without_root!();
+    let mut lab = Lab::start(2);
+    let copy = lab.assign_with_stale_node(0).await;
+    copy.respond("GET services/web", Some(parse::<Service>("metadata: {name: web}").into_object()));
+    let is_served = async |from: &Namespace| {
+        matches!(from.request(Tcp, 0, format!("{WEB}:80").parse().unwrap(), MOMENT).await, Outcome::Reply { .. })
+    };
+    let pod = lab.nodes[0].namespace.attach("to-other", &["100.64.1.3"]);
+    eventually("the pod is served", async || is_served(&pod).await).await;
+    lab.cluster.delete::<Service>("web");
+    eventually("the address is released", async || lab.nodes[0].held().is_empty()).await;
+    assert!(lab.client.shell(&format!("ip neighbour show {WEB}")).contains("lladdr"));
+    assert!(!is_served(&lab.client).await);
+    let ports = || lab.nodes[0].namespace.shell(&format!("nft list set inet {TABLE} service-ports"));
+    eventually("the ports are closed", async || !ports().contains(WEB)).await;
+    for _ in 0..10 {
+        assert!(!is_served(&pod).await);
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_does_not_hold_the_address_serves_its_pods_and_passes_the_links_clients_on() {
+    fairlead_nft::skip_without_root!();
+    let mut lab = Lab::start(2);
+    lab.assign("web", WEB);
+    lab.expect_owner(0).await;
+    let other = &lab.nodes[1].namespace;
+    let (pod, to) = (other.attach("to-other", &["100.64.2.3"]), format!("{WEB}:80").parse().unwrap());
+    other.shell("ip route add unreachable 100.64.1.2");
+    for from in [&pod, other] {
+        let is_served =
+            async || matches!(from.request(Tcp, 0, to, MOMENT).await, Outcome::Reply { server, .. } if server == "n2");
+        eventually("the node's own proxy serves it", is_served).await;
+    }
+    eventually("it is guarded", async || other.shell("nft list tables").contains(TABLE)).await;
+    let hardware = other.shell("ip -brief link show uplink").split_whitespace().nth(2).unwrap().to_owned();
+    lab.client.shell(&format!("ip neighbour replace {WEB} lladdr {hardware} nud permanent dev lan"));
+    lab.expect_owner(0).await;
+
+    // As when the address expires under a stopped agent, whose rules stay.
+    lab.nodes.iter_mut().for_each(Machine::stop);
+    lab.nodes[0].namespace.shell(&format!("ip address delete {WEB}/32 dev lo"));
+    let outcome = lab.client.request(Tcp, 0, to, MOMENT).await;
+    assert!(!matches!(outcome, Outcome::Reply { .. }), "{outcome:?}");
+}
+
+#[tokio::test]
 async fn a_stale_holder_gives_way_when_its_node_is_deleted() {
     fairlead_nft::skip_without_root!();
     let mut lab = Lab::start(2);
@@ -430,4 +481,14 @@ async fn a_node_of_a_copy_reports_the_originals_address_and_leaves_it_alone() {
     let expected = [format!("{WEB} is not announced, because a node of another cluster holds it")];
     eventually("it is reported", async || *lab.nodes[1].problems.lock().unwrap() == expected).await;
     lab.expect_owner(0).await;
+
+    // After a restart, only its record tells the holder that a withdrawal is another cluster's.
+    let unreachable = Cluster::new();
+    unreachable.delay("ipaddresses", Duration::from_secs(3_600));
+    lab.nodes[0].stop();
+    lab.nodes[0].start(&unreachable);
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    lab.cluster.delete::<Service>("web");
+    tokio::time::sleep(Duration::from_millis(1_500)).await;
+    assert_eq!(lab.nodes[0].addresses(), [WEB]);
 }

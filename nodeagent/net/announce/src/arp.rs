@@ -9,10 +9,8 @@ use std::net::Ipv4Addr;
 use nix::libc;
 use socket2::{Domain, SockAddr, SockAddrStorage, Socket, Type};
 
-use crate::election::{Message, Origin, Priority};
+use crate::election::{Frame, Message, Priority};
 use crate::identity::ClusterId;
-
-pub(crate) type HardwareAddress = [u8; 6];
 
 /// The EtherType of ARP, and the start of a packet for IPv4 over Ethernet.
 const HEADER: [u8; 8] = [8, 6, 0, 1, 8, 0, 6, 4];
@@ -22,24 +20,14 @@ const RECEIVE_BUFFER_BYTES: usize = 2 << 20;
 /// The most frames that one call reads.
 const FRAMES_MAX: usize = 4096;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Frame {
-    pub(crate) sender: HardwareAddress,
-    /// The address that it is about.
-    pub(crate) address: Ipv4Addr,
-    pub(crate) message: Message,
-    /// An announcement is plain ARP, and does not carry it.
-    pub(crate) origin: Origin,
-}
-
 /// A broadcast frame.
-pub(crate) fn encode(Frame { sender, address, message, origin }: Frame) -> Vec<u8> {
+pub(crate) fn encode(Frame { sender, address, message, cluster }: Frame) -> Vec<u8> {
     let source = if message == Message::Announcement { address } else { Ipv4Addr::UNSPECIFIED };
     let mut frame =
         [&[0xff; 6][..], &sender, &HEADER, &REQUEST, &sender, &source.octets(), &[0; 6], &address.octets()].concat();
     let (kind, priority) = match message {
         Message::Announcement => return frame,
-        Message::Probe => (0, Priority::default()),
+        Message::Probe(priority) => (0, priority),
         Message::Request(priority) => (1, priority),
         Message::Holding(priority) => (2, priority),
         Message::Released => (3, Priority::default()),
@@ -47,9 +35,7 @@ pub(crate) fn encode(Frame { sender, address, message, origin }: Frame) -> Vec<u
     };
     frame.extend(MAGIC.into_iter().chain([kind]));
     frame.extend([priority.nodes, priority.service, priority.score].into_iter().flat_map(u64::to_be_bytes));
-    frame.extend(
-        [origin.cluster.current, origin.cluster.previous, origin.tenure].into_iter().flat_map(u64::to_be_bytes),
-    );
+    frame.extend([cluster.created, cluster.current, cluster.previous].into_iter().flat_map(u64::to_be_bytes));
     frame
 }
 
@@ -65,21 +51,21 @@ pub(crate) fn decode(frame: &[u8]) -> Option<Frame> {
     let (sender, source) = (take(rest)?, Ipv4Addr::from(take::<4>(rest)?));
     let (_, target) = (take::<6>(rest)?, Ipv4Addr::from(take::<4>(rest)?));
     if !source.is_unspecified() {
-        return Some(Frame { sender, address: source, message: Message::Announcement, origin: Origin::default() });
+        return Some(Frame { sender, address: source, message: Message::Announcement, cluster: ClusterId::default() });
     }
     let [kind] = take(rest).filter(|magic| *magic == MAGIC).and_then(|_| take(rest))?;
     let mut number = || take(rest).map(u64::from_be_bytes);
     let priority = Priority { nodes: number()?, service: number()?, score: number()? };
-    let origin = Origin { cluster: ClusterId { current: number()?, previous: number()? }, tenure: number()? };
+    let cluster = ClusterId { created: number()?, current: number()?, previous: number()? };
     let message = match kind {
-        0 => Message::Probe,
+        0 => Message::Probe(priority),
         1 => Message::Request(priority),
         2 => Message::Holding(priority),
         3 => Message::Released,
         4 => Message::Withdrawn(priority.service),
         _ => return None,
     };
-    Some(Frame { sender, address: target, message, origin })
+    Some(Frame { sender, address: target, message, cluster })
 }
 
 /// Sends and receives the ARP packets of one Ethernet interface.

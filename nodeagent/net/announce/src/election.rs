@@ -7,12 +7,13 @@
 //! - The next ones probe when the holder falls silent, and stand in for it, the later in rank the later.
 //! - The holder probes too. Of two holders the lower releases the address, and so does one whose rival gives no priority.
 //! - A node that has seen fewer changes of the Nodes than the holder has its turn after all others.
-//! - When a Service is closed, its watchers withdraw the address. A node whose cache still has that Service then stays out.
+//! - A holder that gave no priority may have fallen silent because the Service is closed. So an apiserver must confirm the Service.
 //! - Another cluster's priorities mean nothing here. Its holder keeps the address, and its nodes have the first turns when that one
-//!   dies. Of two clusters that both hold the address, the one that has held it longer keeps it.
+//!   dies. Of two clusters that both hold the address, the older one keeps it.
 //!
 //! Probes are counted and not timed, so a pause of this process moves nothing.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use crate::identity::{ClusterId, Membership};
@@ -36,15 +37,15 @@ const SETTLED_TICKS: u32 = 5;
 const RIVAL_TICKS: u32 = 8;
 /// How many requests such a holder may ignore before it is reported. That outlasts the address of a stopped agent.
 const IGNORED_MAX: u32 = 60;
-/// How long an apiserver's confirmation outweighs withdrawals. One that is repeated is checked again sooner than that.
-const CONFIRMED_TICKS: u32 = 100;
+
+pub(crate) type HardwareAddress = [u8; 6];
 
 /// Decides between two nodes. The newer cache wins, so that a node which has lost the apiservers gives way.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Priority {
     /// The highest resource version of the Nodes.
     pub(crate) nodes: u64,
-    /// That of the Service, and of its slices if they matter.
+    /// That of the Service, its IPAddress, and its slices if they matter.
     pub(crate) service: u64,
     pub(crate) score: u64,
 }
@@ -52,21 +53,23 @@ pub(crate) struct Priority {
 /// What is sent or heard about an address. All but an announcement are probes, which the holder's kernel answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Message {
-    Probe,
+    Probe(Priority),
     Request(Priority),
     Holding(Priority),
     Released,
-    /// No node may hold the address for the Service of this [`Priority::service`], or of an earlier one.
+    /// No node may serve the address for a Service whose [`Priority::service`] is below this.
     Withdrawn(u64),
     /// An ARP packet in the address's name. It is sent as gratuitous ARP.
     Announcement,
 }
 
-/// What a probe says about its sender's cluster. Between the holders of two clusters, the higher one wins.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Origin {
-    /// For how many ticks the cluster's nodes have held the address.
-    pub(crate) tenure: u64,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Frame {
+    pub(crate) sender: HardwareAddress,
+    /// The address that it is about.
+    pub(crate) address: Ipv4Addr,
+    pub(crate) message: Message,
+    /// An announcement is plain ARP, and does not carry it.
     pub(crate) cluster: ClusterId,
 }
 
@@ -87,6 +90,19 @@ struct Waiting {
     ignored: u32,
     /// Whether the last holder that named its cluster belongs to another one.
     is_foreign: bool,
+    /// Whether an apiserver has confirmed the Service during the probes that are `missed`.
+    is_confirmed: bool,
+}
+
+/// The last other machine that was heard to hold the address.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum LastHolder {
+    #[default]
+    None,
+    /// A node that has given its priority, and so withdraws the address when its Service is closed.
+    Peer(HardwareAddress),
+    /// A node of an earlier release or of another cluster, or a machine that is no node.
+    Other,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -110,16 +126,9 @@ struct Conflict {
 pub(crate) struct Election {
     holding: Option<Holding>,
     waiting: Waiting,
-    /// Whether another node was ever heard. On a link that passes no ARP between the nodes, none may stand in.
-    has_heard: bool,
+    last_holder: LastHolder,
     /// The [`Priority::nodes`] that another holder gave last.
     holders_nodes: u64,
-    /// The highest version in a [`Message::Withdrawn`].
-    withdrawn: Option<u64>,
-    /// The ticks that are left of [`CONFIRMED_TICKS`].
-    confirmed: u32,
-    /// Passes from holder to holder. It stands still during a conflict, so that both rivals compare the same two numbers.
-    tenure: u64,
 }
 
 impl Election {
@@ -138,19 +147,19 @@ impl Election {
         self.waiting.is_foreign
     }
 
-    /// What this node sends with its messages.
-    pub(crate) fn origin(&self, own: Standing) -> Origin {
-        Origin { tenure: self.tenure, cluster: own.cluster }
+    /// Whether the address seems free, and this node takes it only after [`Election::confirm`].
+    pub(crate) fn needs_confirmation(&self, own: Standing) -> bool {
+        let is_explained = match self.last_holder {
+            LastHolder::None => own.rank == 0,
+            LastHolder::Peer(_) => true,
+            LastHolder::Other => false,
+        };
+        self.waiting.missed >= MISSES_IF_FREE && !is_explained && !self.waiting.is_confirmed
     }
 
-    /// Whether this node's cache has a Service that another node has seen closed. Without a confirmation it then stays out.
-    pub(crate) fn is_withdrawn(&self, own: Standing) -> bool {
-        self.withdrawn.is_some_and(|version| own.priority.service <= version)
-    }
-
-    /// An apiserver has confirmed the cached Service. So the withdrawal was not about it, or a restore has undone it.
+    /// An apiserver has confirmed the cached Service.
     pub(crate) fn confirm(&mut self) {
-        (self.withdrawn, self.confirmed) = (None, CONFIRMED_TICKS);
+        self.waiting.is_confirmed = self.waiting.missed >= MISSES_IF_FREE;
     }
 
     /// Follows the kernel, where an address outlives the agent, expires, or is removed by another program.
@@ -161,43 +170,46 @@ impl Election {
         }
     }
 
-    /// A probe could not be sent, so the silence proves nothing.
-    pub(crate) fn failed_to_send(&mut self) {
-        self.waiting.missed = 0;
+    /// The silence so far proves nothing, as when a probe could not be sent.
+    pub(crate) fn restart_probing(&mut self) {
+        (self.waiting.missed, self.waiting.is_confirmed) = (0, false);
     }
 
-    /// Takes a message of another machine.
-    pub(crate) fn hear(&mut self, message: Message, origin: Origin, own: Standing) {
+    /// Takes a frame of another machine.
+    pub(crate) fn hear(&mut self, Frame { sender, message, cluster, .. }: Frame, own: Standing) {
         let is_from_holder = matches!(message, Message::Holding(_) | Message::Announcement);
-        let sender = own.cluster.classify(origin.cluster);
-        self.has_heard = true;
-        if sender != Membership::Own && !is_from_holder {
+        let membership = own.cluster.classify(cluster);
+        if membership != Membership::Own && !is_from_holder {
             return;
         }
         let mut is_foreign = self.waiting.is_foreign;
-        match (message, sender) {
-            (Message::Holding(other), Membership::Own) => {
-                (self.holders_nodes, self.tenure, is_foreign) = (other.nodes, self.tenure.max(origin.tenure), false);
-            }
-            (Message::Holding(_), Membership::Foreign) if !self.is_holding() => (self.tenure, is_foreign) = (0, true),
-            (Message::Withdrawn(version), _) => self.withdrawn = self.withdrawn.max(Some(version)),
+        match (message, membership) {
+            (Message::Holding(other), Membership::Own) => (self.holders_nodes, is_foreign) = (other.nodes, false),
+            (Message::Holding(_), Membership::Foreign) => is_foreign = true,
             _ => {}
         }
-        let is_outranked = match (message, sender) {
+        match message {
+            Message::Holding(_) if membership != Membership::Foreign => self.last_holder = LastHolder::Peer(sender),
+            _ if is_from_holder && self.last_holder != LastHolder::Peer(sender) => self.last_holder = LastHolder::Other,
+            _ => {}
+        }
+        let is_outranked = match (message, membership) {
             // The rival ignores the priority of a node without an identity.
-            (Message::Holding(_), _) if origin.cluster.is_known() && !own.cluster.is_known() => true,
+            (Message::Holding(_), _) if cluster.is_known() && !own.cluster.is_known() => true,
             (Message::Request(other) | Message::Holding(other), Membership::Own) => other > own.priority,
-            (Message::Holding(_), Membership::Foreign) => origin > self.origin(own),
+            (Message::Holding(_), Membership::Foreign) => cluster < own.cluster,
             _ => false,
         };
         let Some(holding) = &mut self.holding else {
             let is_ignored = message == Message::Announcement && own.rank == 0;
             let ignored = if is_ignored { self.waiting.ignored.saturating_add(1) } else { 0 };
             match message {
-                _ if is_from_holder => self.waiting = Waiting { quiet: Some(0), missed: 0, ignored, is_foreign },
+                _ if is_from_holder => {
+                    self.waiting = Waiting { quiet: Some(0), ignored, is_foreign, ..Waiting::default() };
+                }
                 Message::Released => self.waiting = Waiting::default(),
                 // The first in rank is alive, and takes the address if it is free.
-                Message::Request(_) if own.rank > 0 => self.waiting.missed = 0,
+                Message::Request(_) if own.rank > 0 => self.restart_probing(),
                 _ => {}
             }
             return;
@@ -212,14 +224,11 @@ impl Election {
     }
 
     /// Pass on all that was heard before. Afterwards, make the kernel follow [`Election::is_holding`] and send the message.
-    pub(crate) fn tick(&mut self, own: Standing) -> Option<Message> {
-        self.confirmed = self.confirmed.saturating_sub(1);
-        if self.is_withdrawn(own) && self.confirmed == 0 {
-            self.waiting = Waiting::default();
-            return self.holding.take().map(|_| Message::Released);
-        }
-        if self.holding.is_none() && !self.has_waited_enough(self.turn(own)) {
-            return self.probe(own);
+    ///
+    /// `has_heard` is whether another node was ever heard on the link. If it passes no ARP between nodes, none may stand in.
+    pub(crate) fn tick(&mut self, own: Standing, has_heard: bool) -> Option<Message> {
+        if self.holding.is_none() && (!self.has_waited_enough(self.turn(own)) || self.needs_confirmation(own)) {
+            return self.probe(own, has_heard);
         }
         let taken = Holding { is_stand_in: true, announcements: ANNOUNCEMENTS, ..Holding::default() };
         let holding = self.holding.get_or_insert(taken);
@@ -239,7 +248,7 @@ impl Election {
             // Clients may have learned the rival's hardware address.
             (holding.conflict, holding.announcements, holding.ticks) = (None, ANNOUNCEMENTS, 0);
         }
-        (self.holders_nodes, self.tenure) = (0, self.tenure.saturating_add(1));
+        self.holders_nodes = 0;
         holding.ticks = (holding.ticks + 1) % HEARTBEAT_TICKS;
         match holding.ticks {
             1 => Some(Message::Holding(own.priority)),
@@ -264,19 +273,21 @@ impl Election {
         self.waiting.missed >= if is_free { MISSES_IF_FREE } else { MISSES + MISSES_PER_RANK * turn as u32 }
     }
 
-    fn probe(&mut self, own: Standing) -> Option<Message> {
+    fn probe(&mut self, own: Standing, has_heard: bool) -> Option<Message> {
         let is_first = self.turn(own) == 0;
+        // A request makes the others wait, and the confirmation may never come.
+        let is_request = is_first && !self.needs_confirmation(own);
         let Waiting { quiet, missed, .. } = &mut self.waiting;
         *quiet = quiet.map(|ticks| ticks.saturating_add(1));
         if own.rank >= WATCHERS || quiet.is_some_and(|ticks| ticks <= QUIET_TICKS[usize::from(!is_first)]) {
             return None;
         }
-        if is_first || self.has_heard {
-            *missed += 1;
+        if is_first || has_heard {
+            *missed = missed.saturating_add(1);
         } else {
             // It only looks for another node, at the pace of heartbeats.
             *quiet = Some(0);
         }
-        Some(if is_first { Message::Request(own.priority) } else { Message::Probe })
+        Some(if is_request { Message::Request(own.priority) } else { Message::Probe(own.priority) })
     }
 }

@@ -6,13 +6,13 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::arp::{self, Frame};
-use crate::election::{Election, Message, Origin, Priority, Standing};
+use crate::arp;
+use crate::election::{Election, Frame, Message, Priority, Standing};
 use crate::identity::ClusterId;
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 52);
-const ORIGINAL: ClusterId = ClusterId { current: 1, previous: 0 };
-const COPY: ClusterId = ClusterId { current: 2, previous: 0 };
+const ORIGINAL: ClusterId = ClusterId { created: 1, current: 2, previous: 0 };
+const COPY: ClusterId = ClusterId { created: 2, current: 1, previous: 0 };
 const SEEDS: u64 = 50;
 /// In ticks.
 const SECOND: u32 = 10;
@@ -36,6 +36,7 @@ struct Node {
     version: u64,
     cluster: ClusterId,
     is_held: bool,
+    has_heard: bool,
     /// Frames pass only between nodes on the same side.
     side: usize,
     paused: u32,
@@ -61,6 +62,7 @@ impl Link {
             version: 1,
             cluster: ORIGINAL,
             is_held: false,
+            has_heard: false,
             side: 0,
             paused: 0,
             inbox: Vec::new(),
@@ -78,9 +80,7 @@ impl Link {
     }
 
     fn deliver(&mut self, from: usize, to: usize, message: Message) -> bool {
-        let Node { election, cluster, .. } = &self.nodes[from];
-        let origin = election.origin(Standing { rank: 0, priority: Priority::default(), cluster: *cluster });
-        let frame = Frame { sender: [0; 6], address: ADDRESS, message, origin };
+        let frame = Frame { sender: [from as u8; 6], address: ADDRESS, message, cluster: self.nodes[from].cluster };
         let (side, node) = (self.nodes[from].side, &mut self.nodes[to]);
         let arrives = node.side == side && node.agent != Agent::Dead && !self.random.random_bool(0.02);
         node.inbox.extend((arrives && node.agent == Agent::Running).then(|| arp::encode(frame)));
@@ -117,10 +117,14 @@ impl Link {
                 let priority = Priority { nodes: node.version, service: 0, score: !(at as u64) };
                 let own = Standing { rank, priority, cluster: node.cluster };
                 node.election.observe(node.is_held);
-                for Frame { message, origin, .. } in node.inbox.drain(..).filter_map(|frame| arp::decode(&frame)) {
-                    node.election.hear(message, origin, own);
+                for frame in node.inbox.drain(..).filter_map(|frame| arp::decode(&frame)) {
+                    node.election.hear(frame, own);
+                    node.has_heard = true;
                 }
-                let message = node.election.tick(own);
+                if node.election.needs_confirmation(own) {
+                    node.election.confirm();
+                }
+                let message = node.election.tick(own, node.has_heard);
                 node.is_held = node.election.is_holding();
                 message
             }
@@ -267,45 +271,12 @@ fn a_node_with_a_stale_cache_stands_in_only_after_the_others() {
 }
 
 #[test]
-fn a_withdrawal_stops_a_stale_holder_and_stale_watchers_until_their_service_is_newer() {
-    let standing =
-        |rank, service| Standing { rank, priority: Priority { service, ..Priority::default() }, cluster: ORIGINAL };
-    let origin = Origin { tenure: 0, cluster: ORIGINAL };
-    let holds = |election: &mut Election, own| {
-        (0..10 * SECOND).for_each(|_| _ = election.tick(own));
-        election.is_holding()
-    };
-    for (rank, is_held) in [(0, true), (0, false), (1, false)] {
-        let (mut election, own) = (Election::default(), standing(rank, 7));
-        election.observe(is_held);
-        election.hear(Message::Withdrawn(7), origin, own);
-        // The address may go to another Service meanwhile, whose holder dies.
-        election.hear(Message::Holding(Priority::default()), origin, own);
-        assert!(!holds(&mut election, own), "rank {rank}");
-        assert!(holds(&mut election, standing(rank, 8)), "rank {rank}");
-    }
-}
-
-#[test]
-fn a_repeated_withdrawal_stops_a_holder_only_when_its_apiserver_no_longer_confirms_the_service() {
-    let own = Standing { rank: 0, priority: Priority::default(), cluster: ORIGINAL };
-    let mut election = Election::default();
-    election.observe(true);
-    for (seconds, stays) in [(4, true), (4, true), (4, true), (10, false)] {
-        election.confirm();
-        election.hear(Message::Withdrawn(7), Origin { tenure: 0, cluster: ORIGINAL }, own);
-        (0..seconds * SECOND).for_each(|_| _ = election.tick(own));
-        assert_eq!((election.is_holding(), election.is_withdrawn(own)), (stays, true));
-    }
-}
-
-#[test]
 fn watchers_that_start_after_the_holders_death_stand_in() {
     for seed in 0..SEEDS {
         let mut link = Link::new(seed, &[Agent::Running; 3]);
         link.nodes[0].agent = Agent::Dead;
         for node in &mut link.nodes {
-            (node.election, node.inbox) = Default::default();
+            (node.election, node.inbox, node.has_heard) = Default::default();
         }
         link.run(5 * SECOND);
         assert_eq!(link.holders().len(), 1, "seed {seed}");
@@ -316,7 +287,7 @@ fn watchers_that_start_after_the_holders_death_stand_in() {
 fn no_node_stands_in_on_a_link_that_passes_no_arp_between_nodes() {
     let mut link = Link::new(0, &[Agent::Running; 3]);
     for (at, node) in link.nodes.iter_mut().enumerate() {
-        (node.side, node.election, node.inbox) = (at, Election::default(), Vec::new());
+        (node.side, node.election, node.inbox, node.has_heard) = (at, Election::default(), Vec::new(), false);
     }
     assert_eq!(link.run(60 * SECOND), 1);
 }
@@ -338,7 +309,7 @@ fn a_copy_gets_the_address_only_when_the_original_has_no_node_left() {
 }
 
 #[test]
-fn of_two_clusters_the_one_that_held_the_address_first_keeps_it_even_on_another_node() {
+fn of_two_clusters_the_older_keeps_the_address_even_on_another_node() {
     for seed in 0..SEEDS {
         let mut link = Link::new(seed, &[Agent::Running; 3]);
         link.run(10 * SECOND);
@@ -353,41 +324,10 @@ fn of_two_clusters_the_one_that_held_the_address_first_keeps_it_even_on_another_
 }
 
 #[test]
-fn two_clusters_that_took_the_address_at_about_the_same_time_end_with_one_holder() {
-    for seed in 0..SEEDS {
-        let mut link = Link::new(seed, &[Agent::Running; 2]);
-        (link.nodes[0].election, link.nodes[0].is_held) = Default::default();
-        let copy = link.start_copy(1);
-        link.nodes[copy].paused = (seed % 4) as u32;
-        assert_eq!(link.run(3 * SECOND), 2, "seed {seed}");
-        link.nodes[copy].side = 0;
-        link.run(4 * SECOND);
-        assert_eq!(link.holders().len(), 1, "seed {seed}");
-    }
-}
-
-#[test]
-fn a_holder_obeys_only_its_own_cluster() {
-    let own = Standing { rank: 0, priority: Priority::default(), cluster: ORIGINAL };
-    let higher = Priority { nodes: 9, service: 9, score: 9 };
-    let restored = ClusterId { previous: ORIGINAL.current, ..COPY };
-    for message in [Message::Request(higher), Message::Holding(higher), Message::Withdrawn(9)] {
-        for (cluster, stays) in [(ORIGINAL, false), (restored, false), (COPY, true), (ClusterId::default(), true)] {
-            let mut election = Election::default();
-            election.observe(true);
-            election.tick(own);
-            election.hear(message, Origin { tenure: 0, cluster }, own);
-            election.tick(own);
-            assert_eq!(election.is_holding(), stays, "{message:?} from {cluster:?}");
-        }
-    }
-}
-
-#[test]
 fn the_format_of_a_frame_is_fixed_and_a_cut_one_is_ignored() {
     let message = Message::Holding(Priority { nodes: 3, service: 4, score: 5 });
-    let origin = Origin { cluster: ClusterId { current: 6, previous: 7 }, tenure: 8 };
-    let frame = arp::encode(Frame { sender: [2; 6], address: ADDRESS, message, origin });
+    let cluster = ClusterId { created: 6, current: 7, previous: 8 };
+    let frame = arp::encode(Frame { sender: [2; 6], address: ADDRESS, message, cluster });
     let hex = String::from_iter(frame.iter().map(|byte| format!("{byte:02x}")));
     let packet = "ffffffffffff0202020202020806000108000604000102020202020200000000000000000000c0000234";
     assert_eq!(hex, format!("{packet}464c443102{}", [3, 4, 5, 6, 7, 8].map(|n| format!("{n:016}")).concat()));

@@ -1,13 +1,17 @@
 //! The rules that leave only a Service's own ports open at an announced address. No I/O.
 //!
 //! The kernel takes the address for one of the node's, so it would also lead to node ports, host ports and the node's servers.
+//!
+//! A client can keep sending to a former holder. What arrives from the link is therefore translated only while the address is on
+//! `lo`, and is otherwise forwarded to the machine that answers ARP for it. That needs no agent, so it also holds after an expiry.
 
 use fairlead_nft::{Item, Name, Ruleset, text};
 
 use crate::owner::Balancer;
 
-pub(crate) fn ruleset<'a>(balancers: impl IntoIterator<Item = &'a Balancer>) -> Ruleset {
-    let (addresses, ports) = (Name::new("announced"), Name::new("service-ports"));
+/// Each address comes with the index of the interface to its subnet, and with whether its ports are open.
+pub(crate) fn ruleset<'a>(balancers: impl IntoIterator<Item = (&'a Balancer, u32, bool)>) -> Ruleset {
+    let (addresses, ports, links) = (Name::new("announced"), Name::new("service-ports"), Name::new("links"));
     let chain = |name, hook, open: Option<_>| {
         let rules = [text!("ct direction reply accept"), text!("meta l4proto 1 accept")].into_iter().chain(open);
         let rules = [text!("meta nfproto != ipv4 accept"), text!("ip daddr != @", addresses, " accept")]
@@ -19,6 +23,12 @@ pub(crate) fn ruleset<'a>(balancers: impl IntoIterator<Item = &'a Balancer>) -> 
     let mut items = vec![
         Item::set(&addresses, text!("type ipv4_addr")),
         Item::set(&ports, text!("type ipv4_addr . inet_proto . inet_service")),
+        Item::set(&links, text!("type ipv4_addr . iface_index")),
+        Item::base_chain(
+            &Name::new("not-held"),
+            text!("type filter hook prerouting priority -300"),
+            vec![text!("ip daddr . iif @", links, " fib daddr type != local notrack")],
+        ),
         chain(
             "before-nat",
             "prerouting priority -150",
@@ -27,10 +37,11 @@ pub(crate) fn ruleset<'a>(balancers: impl IntoIterator<Item = &'a Balancer>) -> 
         // What the proxy has translated no longer has the address.
         chain("untranslated", "input priority 0", None),
     ];
-    for Balancer { address, ports: open, .. } in balancers {
+    for (Balancer { address, ports: open, .. }, interface, is_open) in balancers {
         items.push(Item::element(&addresses, text!(address)));
+        items.push(Item::element(&links, text!(address, " . ", interface)));
         let keys = open.iter().map(|(protocol, port)| text!(address, " . ", protocol.number(), " . ", port));
-        items.extend(keys.map(|key| Item::element(&ports, key)));
+        items.extend(keys.filter(|_| is_open).map(|key| Item::element(&ports, key)));
     }
     items.into_iter().collect()
 }

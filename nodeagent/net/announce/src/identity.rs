@@ -3,11 +3,13 @@
 //! A copy has the original's keys and objects, and higher resource versions. But a restore deletes the EndpointSlice
 //! `default/kubernetes`, and the apiserver creates it again, so its UID differs.
 
-/// Hashes of that slice's UIDs. 0 stands for none.
+/// Hashes of that slice's UIDs, where 0 stands for none. An older cluster sorts before a younger one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ClusterId {
+    /// When the oldest slice that this node has seen was created, in seconds since 1970.
+    pub(crate) created: u64,
     pub(crate) current: u64,
-    /// The one that this process saw before, which a node with a stale cache still has. A copy's nodes never see the original's.
+    /// The one that this node saw before, which a node with a stale cache still has. A copy's nodes never see the original's.
     pub(crate) previous: u64,
 }
 
@@ -21,11 +23,12 @@ pub(crate) enum Membership {
 }
 
 impl ClusterId {
-    /// Takes the UID of the cached slice. While there is no slice, the identity stays.
-    pub(crate) fn observe(&mut self, uid: &str) {
-        let current = crate::owner::hash(uid.bytes()).max(1);
-        if current != self.current {
-            *self = ClusterId { current, previous: self.current };
+    /// Takes the identity that the cached slice alone gives. While there is no slice, the identity stays.
+    pub(crate) fn observe(&mut self, slice: ClusterId) {
+        if !self.is_known() {
+            *self = slice;
+        } else if slice.is_known() && slice.current != self.current {
+            *self = ClusterId { created: self.created.min(slice.created), previous: self.current, ..slice };
         }
     }
 
@@ -50,15 +53,16 @@ impl ClusterId {
 mod tests {
     use super::*;
 
-    fn after(uids: &[&str]) -> ClusterId {
+    fn after(uids: &[u64]) -> ClusterId {
         let mut id = ClusterId::default();
-        uids.iter().for_each(|uid| id.observe(uid));
+        uids.iter().for_each(|uid| id.observe(ClusterId { created: *uid, current: *uid, previous: 0 }));
         id
     }
 
     #[test]
     fn a_node_that_sees_the_slice_replaced_still_knows_the_stale_nodes() {
-        let (stale, survivor, new) = (after(&["a"]), after(&["a", "b", "b"]), after(&["b"]));
+        let (stale, survivor, new) = (after(&[1]), after(&[1, 0, 3, 3]), after(&[3]));
+        assert!(survivor < after(&[2]), "it stays older than a copy");
         for other in [stale, new] {
             assert_eq!([survivor.classify(other), other.classify(survivor)], [Membership::Own; 2]);
         }

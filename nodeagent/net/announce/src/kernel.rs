@@ -14,7 +14,7 @@ use rtnetlink::packet_route::address::{AddressAttribute, AddressScope, CacheInfo
 use rtnetlink::packet_route::link::LinkAttribute;
 use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute};
 
-use crate::arp::HardwareAddress;
+use crate::election::HardwareAddress;
 
 /// Marks the announced addresses: `ip address show label lo:fairlead`.
 const LABEL: &str = "lo:fairlead";

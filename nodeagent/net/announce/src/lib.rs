@@ -1,13 +1,16 @@
 //! Makes the addresses of LoadBalancer Services reachable from the nodes' subnet: one node answers ARP for each.
 //!
-//! All nodes compute the same ranking from their informers, and `election` decides by that and by ARP which of them holds an
-//! address. The holder puts it on `lo`, so the kernel answers, and the Service proxy forwards what arrives. The address has a
+//! All nodes compute the same ranking from their informers, and `decisions` decides by that and by ARP whether this one serves
+//! an address. The holder puts it on `lo`, so the kernel answers, and the Service proxy forwards what arrives. The address has a
 //! lifetime that the agent renews, so it outlasts a restart of the agent. `docs/cluster/cloud-controllers.md` describes the behaviour.
 
 #[cfg(test)]
 mod announce_test;
 mod announcer;
 mod arp;
+mod decisions;
+#[cfg(test)]
+mod decisions_test;
 mod election;
 #[cfg(test)]
 mod election_test;
@@ -16,9 +19,9 @@ mod holder;
 mod identity;
 mod kernel;
 mod owner;
-mod withdrawals;
+mod record;
 
-pub use announcer::run;
+pub use announcer::{run, run_with_record};
 pub use kernel::remove_addresses;
 
 /// The name of this crate's table in the `inet` family.

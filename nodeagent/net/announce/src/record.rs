@@ -1,0 +1,98 @@
+//! The file that keeps a [`Record`] across restarts of the agent. `docs/design/disk-format.md` describes it.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::fs::{self, File};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::sync::watch;
+
+use crate::decisions::{Record, Versions};
+use crate::identity::ClusterId;
+use crate::owner::hash;
+
+/// Further addresses are not recorded.
+const ADDRESSES_MAX: usize = 4096;
+const BYTES_MAX: u64 = 64 * (ADDRESSES_MAX as u64 + 2);
+/// The pause after a failed write.
+const RETRY: Duration = Duration::from_secs(30);
+
+fn encode(Record { cluster: ClusterId { created, current, previous }, addresses }: &Record) -> String {
+    let lines = addresses.iter().take(ADDRESSES_MAX);
+    let lines = lines.map(|(address, Versions { service, withdrawn })| format!("{address} {service} {withdrawn}\n"));
+    let body = format!("{created} {current} {previous}\n{}", lines.collect::<Vec<_>>().concat());
+    format!("{}\n{body}", hash(body.bytes()))
+}
+
+fn decode(text: &str) -> Option<Record> {
+    let (_, body) = text.split_once('\n').filter(|(sum, body)| sum.parse() == Ok(hash(body.bytes())))?;
+    let mut lines = body.lines().map(|line| line.split(' '));
+    let mut first = lines.next()?.map(|word| word.parse::<u64>().ok());
+    let cluster = ClusterId { created: first.next()??, current: first.next()??, previous: first.next()?? };
+    let addresses = lines.map(|mut words| {
+        let address = words.next()?.parse().ok()?;
+        Some((address, Versions { service: words.next()?.parse().ok()?, withdrawn: words.next()?.parse().ok()? }))
+    });
+    Some(Record { cluster, addresses: addresses.collect::<Option<_>>()? })
+}
+
+/// The empty record if the file is missing or damaged.
+pub(crate) async fn read(path: &Path) -> Record {
+    let read = async {
+        let mut text = String::new();
+        File::open(path).await?.take(BYTES_MAX).read_to_string(&mut text).await?;
+        decode(&text).ok_or_else(|| io::Error::other("it is damaged"))
+    };
+    read.await.unwrap_or_else(|error: io::Error| {
+        if error.kind() != io::ErrorKind::NotFound {
+            tracing::warn!(path = %path.display(), %error, "cannot read the record of announced addresses; starting without it");
+        }
+        Record::default()
+    })
+}
+
+async fn write(path: &Path, text: &str) -> io::Result<()> {
+    let temporary = path.with_extension("tmp");
+    let mut file = File::create(&temporary).await?;
+    file.write_all(text.as_bytes()).await?;
+    file.flush().await?;
+    file.sync_all().await?;
+    fs::rename(&temporary, path).await
+}
+
+/// Writes the newest record after each change. It runs beside the elections, so that a slow disk delays none.
+pub(crate) async fn keep(path: &Path, mut records: watch::Receiver<Record>) {
+    while records.changed().await.is_ok() {
+        let text = encode(&records.borrow_and_update());
+        if let Err(error) = write(path, &text).await {
+            tracing::warn!(path = %path.display(), %error, "cannot write the record of announced addresses");
+            tokio::time::sleep(RETRY).await;
+            records.mark_changed();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::*;
+
+    #[test]
+    fn a_record_is_bounded_and_a_cut_or_changed_one_is_rejected() {
+        let record = |count: u32| {
+            let versions = Versions { service: u64::MAX, withdrawn: u64::MAX - 1 };
+            let addresses = (0..count).map(|at| (Ipv4Addr::from(u32::MAX - at), versions)).collect();
+            Record { cluster: ClusterId { created: 1, current: 2, previous: 3 }, addresses }
+        };
+        let text = encode(&record(2));
+        assert_eq!(decode(&text), Some(record(2)));
+        for at in 0..text.len() {
+            let mut changed = text.clone().into_bytes();
+            changed[at] ^= 1;
+            assert_eq!([decode(&text[..at]), decode(&String::from_utf8_lossy(&changed))], [None, None], "{at}");
+        }
+        assert!(encode(&record(10_000)).len() as u64 <= BYTES_MAX);
+    }
+}
