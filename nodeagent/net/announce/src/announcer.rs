@@ -251,9 +251,13 @@ impl Announcer<'_> {
             view.claims.insert(address, claimed);
             let Some(service) = self.load_balancer(&claim) else { continue };
             let slices = slices_of(&self.slices.lister(), &Key::of(&service));
-            if let Some(balancer) = Balancer::new(address, &service, &slices).filter(Balancer::is_open) {
-                view.open.insert(address, Open { version: balancer.version.max(claimed), rank: None });
+            let Some(balancer) = Balancer::new(address, &service, &slices) else { continue };
+            let newest = balancer.version.max(claimed);
+            if balancer.is_open() {
+                view.open.insert(address, Open { version: newest, rank: None });
                 balancers.push(balancer);
+            } else {
+                view.claims.insert(address, newest);
             }
         }
         (view, balancers)

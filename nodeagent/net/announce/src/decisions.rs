@@ -26,7 +26,7 @@ pub(crate) struct View {
     pub(crate) cluster: ClusterId,
     /// The highest resource version of the Nodes.
     pub(crate) nodes: u64,
-    /// The resource version of each IPAddress.
+    /// The resource version of each IPAddress, or that of its Service and slices if the Service is closed for lack of endpoints.
     pub(crate) claims: BTreeMap<Ipv4Addr, u64>,
     /// A resource version up to which `claims` has all changes.
     pub(crate) claims_version: u64,
@@ -66,7 +66,7 @@ struct Entry {
     /// The version of the open Service in the caches.
     cached: Option<u64>,
     standing: Option<Standing>,
-    /// By the cached IPAddresses, the Services below this version no longer have the address.
+    /// By [`View::claims`], the Services below this version no longer have the address.
     claimed: u64,
     /// In how many more ticks the withdrawal is sent.
     repeats: u32,

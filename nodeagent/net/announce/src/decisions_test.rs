@@ -34,6 +34,8 @@ struct Objects {
     last_claim_change: u64,
     /// The Service's version, unless it is closed.
     open: Option<u64>,
+    /// The version of its slice, while it has no local endpoint.
+    emptied: Option<u64>,
     nodes: u64,
     /// The first in rank, which the others follow in a circle.
     first: usize,
@@ -96,6 +98,7 @@ impl World {
 
     fn assign(&mut self) {
         let claim = self.next_revision();
+        self.api.emptied = None;
         (self.api.claim, self.api.last_claim_change, self.api.open) = (Some(claim), claim, Some(self.next_revision()));
     }
 
@@ -160,7 +163,7 @@ impl World {
             View {
                 cluster: cache.cluster,
                 nodes: cache.nodes,
-                claims: BTreeMap::from_iter(cache.claim.map(|version| (ADDRESS, version))),
+                claims: BTreeMap::from_iter(cache.claim.map(|version| (ADDRESS, cache.emptied.unwrap_or(version)))),
                 claims_version: cache.last_claim_change,
                 open: BTreeMap::from_iter(cache.open.map(open)),
             }
@@ -225,6 +228,7 @@ impl World {
             }
             2 if self.api.claim.is_some() => {
                 self.api.open = self.api.open.is_none().then_some(self.next_revision());
+                self.api.emptied = self.api.open.is_none().then_some(self.api.revision);
                 "the Service loses its last local endpoint, or gets one"
             }
             3 => {
@@ -275,7 +279,8 @@ impl World {
 
 #[test]
 fn a_closed_service_is_not_served_and_an_open_address_ends_with_one_holder() {
-    for seed in 0..SEEDS {
+    // With the last seed, no current node has ever seen the closed Service open.
+    for seed in (0..SEEDS).chain([441]) {
         let mut world = World::new(seed, false);
         let count = world.nodes.len();
         for _ in 0..20 {
