@@ -227,6 +227,7 @@ def expired_certificate():
     wait_for("{ fairlead doctor --cert old-admin.crt || true; } | grep 'client certificate old-admin.crt: expired at'")
     printed = run(1, "fairlead doctor --cert old-admin.crt", status=1)
     assert printed.count("see: ") == printed.count("see: docs/runbooks/expired-certificate.md") == 2, printed
+    run(1, "rm old-admin.crt")
     for machine in 1, 2, 3:
         run(machine, """openssl req -new -key $NAME.key -subj /CN=fairlead-member |
             openssl x509 -req -CA ca.crt -CAkey ca.key -days 0 -extfile <(echo subjectAltName=IP:$IP,IP:127.0.0.1) -out old.crt
