@@ -157,7 +157,7 @@ async fn a_request_that_cannot_be_met_gets_an_event_and_changes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_freed_address_is_reused_last_and_by_another_namespace_only_after_a_minute_or_on_request() {
+async fn a_freed_address_is_reused_last_and_by_another_namespace_only_after_a_minute() {
     let cluster = Cluster::new();
     let mut running = start(&cluster, POOL);
     let settled = async |seconds| {
@@ -173,13 +173,35 @@ async fn a_freed_address_is_reused_last_and_by_another_namespace_only_after_a_mi
     drop(std::mem::replace(&mut running, start(&cluster, POOL)));
     create(&cluster, "b, namespace: other", "");
     create(&cluster, "c, namespace: other", "loadBalancerIP: 192.0.2.2");
-    assert_eq!(settled(50).await, "b= c=2");
+    assert_eq!(settled(50).await, "b= c=");
+    assert_event(
+        &cluster,
+        "AddressInUse: the requested address 192.0.2.2 was another namespace's within the last 60 s",
+    );
     assert_event(
         &cluster,
         "PoolExhausted: every free IPv4 address of the pool 192.0.2.1-192.0.2.2 was another namespace's within the last 60 s",
     );
     assert_eq!(settled(45).await, "b=1 c=2");
     assert_consistent(&cluster);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_status_does_not_bring_another_namespace_a_freed_address() {
+    let cluster = Cluster::new();
+    let running = start(&cluster, POOL);
+    create(&cluster, "a", "");
+    cluster.advance(1).await;
+    let status = cluster.get::<Service>("a").status().load_balancer().clone();
+    cluster.delete::<Service>("a");
+    cluster.advance(1).await;
+    drop(running);
+    create(&cluster, "b, namespace: other", "");
+    cluster.edit_status::<Service>("other/b", |service| service.status_mut().set_load_balancer(status));
+    assert_eq!(shown(&cluster), "b=192.0.2.1");
+    let _running = start(&cluster, POOL);
+    cluster.advance(1).await;
+    assert_eq!(shown(&cluster), "b=192.0.2.2");
 }
 
 #[tokio::test(start_paused = true)]

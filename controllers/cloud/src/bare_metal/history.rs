@@ -24,7 +24,7 @@ pub(super) const QUARANTINE_SECONDS: i64 = 60;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Freed {
     pub(super) address: IpAddr,
-    /// Until [`QUARANTINE_SECONDS`] have passed, the only namespace that is given the address unasked.
+    /// Until [`QUARANTINE_SECONDS`] have passed, the only namespace that is given the address.
     pub(super) reserved_for: Option<String>,
 }
 

@@ -33,6 +33,14 @@ pub(super) struct Uses<'a> {
     pub(super) freed: &'a [Freed],
 }
 
+impl Uses<'_> {
+    /// Whether another namespace has freed the address too recently for the Service to get it.
+    fn is_held_back(&self, address: IpAddr, service: &Service) -> bool {
+        let former = self.freed.iter().find(|freed| freed.address == address).and_then(|it| it.reserved_for.as_ref());
+        former.is_some_and(|namespace| namespace != service.namespace())
+    }
+}
+
 fn rejected(reason: &'static str, message: String) -> Error {
     Error::Rejected { reason, message }
 }
@@ -101,18 +109,22 @@ fn check_request(address: IpAddr, service: &Service, pool: &Pool, uses: &Uses<'_
     if let Some((_, purpose)) = uses.overlaps.iter().find(|(cidr, _)| cidr.contains(&address)) {
         return unavailable("AddressInUse", format!("is in {purpose}"));
     }
-    match (uses.holder)(address) {
-        Some(holder) if !uses.own.contains(&address) => unavailable("AddressInUse", format!("is in use by {holder}")),
-        _ => Ok(address),
+    if let Some(holder) = (uses.holder)(address).filter(|_| !uses.own.contains(&address)) {
+        return unavailable("AddressInUse", format!("is in use by {holder}"));
     }
+    if uses.is_held_back(address, service) {
+        return unavailable("AddressInUse", format!("was another namespace's within the last {QUARANTINE_SECONDS} s"));
+    }
+    Ok(address)
 }
 
 fn choose(is_ipv4: bool, service: &Service, pool: &Pool, uses: &Uses<'_>) -> Result<IpAddr, Error> {
     let overlap = |address: IpAddr| uses.overlaps.iter().map(|(cidr, _)| *cidr).find(|cidr| cidr.contains(&address));
     let is_usable = |address: IpAddr| pool.contains(address) && overlap(address).is_none();
     // A status without a claim comes from another implementation, or its claim was deleted.
-    let shown = in_status(service)
-        .filter(|address| uses.own.contains(address) || is_usable(*address) && (uses.holder)(*address).is_none());
+    let is_adoptable =
+        |address| is_usable(address) && (uses.holder)(address).is_none() && !uses.is_held_back(address, service);
+    let shown = in_status(service).filter(|address| uses.own.contains(address) || is_adoptable(*address));
     let claimed = uses.own.iter().copied().filter(|address| is_usable(*address));
     let occupant = |address: IpAddr| {
         overlap(address)
@@ -124,9 +136,7 @@ fn choose(is_ipv4: bool, service: &Service, pool: &Pool, uses: &Uses<'_>) -> Res
     let is_free =
         |address: IpAddr| address.is_ipv4() == is_ipv4 && pool.contains(address) && occupant(address).is_none();
     let freed = || uses.freed.iter().filter(|freed| is_free(freed.address));
-    let is_allowed =
-        |freed: &&Freed| freed.reserved_for.as_ref().is_none_or(|namespace| namespace == service.namespace());
-    let oldest = || freed().find(is_allowed).map(|freed| freed.address);
+    let oldest = || freed().map(|freed| freed.address).find(|address| !uses.is_held_back(*address, service));
     kept.or_else(unused).or_else(oldest).ok_or_else(|| match pool.has_family(is_ipv4) {
         true if freed().next().is_some() => rejected(
             "PoolExhausted",
