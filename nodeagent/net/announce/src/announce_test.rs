@@ -399,6 +399,7 @@ async fn a_withdrawn_address_is_closed_to_a_client_that_keeps_its_arp_entry_and_
     };
     let pod = lab.nodes[0].namespace.attach("to-other", &["100.64.1.3"]);
     eventually("the pod is served", async || is_served(&pod).await).await;
+    eventually("the node's own process is served", async || is_served(&lab.nodes[0].namespace).await).await;
     lab.cluster.delete::<Service>("web");
     eventually("the address is released", async || lab.nodes[0].held().is_empty()).await;
     assert!(lab.client.shell(&format!("ip neighbour show {WEB}")).contains("lladdr"));
@@ -406,7 +407,7 @@ async fn a_withdrawn_address_is_closed_to_a_client_that_keeps_its_arp_entry_and_
     let ports = || lab.nodes[0].namespace.shell(&format!("nft list set inet {TABLE} service-ports"));
     eventually("the ports are closed", async || !ports().contains(WEB)).await;
     for _ in 0..10 {
-        assert!(!is_served(&pod).await);
+        assert!(!is_served(&pod).await && !is_served(&lab.nodes[0].namespace).await);
     }
 }
 
@@ -487,8 +488,12 @@ async fn a_node_of_a_copy_reports_the_originals_address_and_leaves_it_alone() {
     unreachable.delay("ipaddresses", Duration::from_secs(3_600));
     lab.nodes[0].stop();
     lab.nodes[0].start(&unreachable);
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    eventually("the agent runs", async || !unreachable.requests("services").is_empty()).await;
     lab.cluster.delete::<Service>("web");
-    tokio::time::sleep(Duration::from_millis(1_500)).await;
-    assert_eq!(lab.nodes[0].addresses(), [WEB]);
+    eventually("the copy sees it", async || lab.nodes[1].problems.lock().unwrap().is_empty()).await;
+    // For as long as a withdrawal is sent unasked.
+    for _ in 0..8 {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        assert_eq!(lab.nodes[0].addresses(), [WEB]);
+    }
 }

@@ -18,6 +18,8 @@ const CLOSED_MAX: usize = 1024;
 const CONFIRMED_TICKS: u32 = 100;
 /// How long an agent that has neither an identity nor caches ignores requests, which may come from another cluster.
 const GRACE_TICKS: u32 = 600;
+/// How long the node takes part in elections without an update. By then its addresses have expired, since nothing renews them.
+const UPDATE_TICKS_MAX: u32 = 600;
 
 /// What the caches say.
 #[derive(Clone, Debug, Default)]
@@ -122,6 +124,7 @@ pub(crate) struct Decisions {
     heard: BTreeSet<u32>,
     /// The ticks that are left of [`GRACE_TICKS`].
     grace: u32,
+    ticks_since_update: u32,
 }
 
 impl Decisions {
@@ -129,7 +132,14 @@ impl Decisions {
         let entries =
             addresses.into_iter().map(|(address, versions)| (address, Entry { versions, ..Entry::default() }));
         let grace = if cluster.is_known() { 0 } else { GRACE_TICKS };
-        Decisions { entries: entries.collect(), cluster, nodes: 0, heard: BTreeSet::new(), grace }
+        Decisions {
+            entries: entries.collect(),
+            cluster,
+            nodes: 0,
+            heard: BTreeSet::new(),
+            grace,
+            ticks_since_update: 0,
+        }
     }
 
     pub(crate) fn record(&self) -> Record {
@@ -177,6 +187,7 @@ impl Decisions {
         held: &BTreeSet<Ipv4Addr>,
         interface_of: impl Fn(Ipv4Addr) -> Option<u32>,
     ) {
+        self.ticks_since_update = 0;
         let mut watched = held.clone();
         if let Some(view) = view {
             self.cluster.observe(view.cluster);
@@ -257,6 +268,10 @@ impl Decisions {
     /// interface, with that one's hardware address.
     pub(crate) fn tick(&mut self) -> Vec<(u32, Frame)> {
         self.grace = self.grace.saturating_sub(1);
+        self.ticks_since_update = self.ticks_since_update.saturating_add(1);
+        if self.ticks_since_update > UPDATE_TICKS_MAX {
+            self.entries.values_mut().for_each(|entry| entry.standing = None);
+        }
         let (mut frames, cluster) = (Vec::new(), self.cluster);
         for (&address, entry) in &mut self.entries {
             let withdrawal = (entry.repeats > 0).then(|| Message::Withdrawn(entry.withdrawal()));

@@ -371,6 +371,21 @@ fn a_stale_withdrawal_does_not_disturb_a_holder_that_restarts() {
     }
 }
 
+#[test]
+fn a_stale_first_in_rank_does_not_take_the_address_from_a_holder_that_restarts() {
+    for seed in (0..40).step_by(2) {
+        let mut world = World::new(seed, false);
+        world.nodes[0].has_no_api = true;
+        world.change(4, 1);
+        world.run(5 * SECOND);
+        world.start(1);
+        for _ in 0..5 * SECOND {
+            world.run(1);
+            world.check(world.holders() == [1], "the address has moved");
+        }
+    }
+}
+
 /// A holder of the version 7 that has just started.
 fn holder(cluster: ClusterId) -> Decisions {
     let addresses = BTreeMap::from([(ADDRESS, Versions { service: 7, withdrawn: 0 })]);
@@ -401,10 +416,18 @@ fn a_holder_obeys_only_its_own_cluster() {
 #[test]
 fn a_holder_without_an_identity_obeys_requests_only_after_a_minute() {
     let decisions = &mut holder(ClusterId::default());
-    assert_eq!(
-        [59, 1, 1].map(|seconds| stays(decisions, Message::Request(HIGHER), COPY, seconds)),
-        [true, true, false]
-    );
+    let mut stays_for = |seconds| {
+        decisions.update(None, &BTreeSet::from([ADDRESS]), |_| Some(INTERFACE));
+        stays(decisions, Message::Request(HIGHER), COPY, seconds)
+    };
+    assert_eq!([stays_for(59), stays_for(1), stays_for(1)], [true, true, false]);
+}
+
+#[test]
+fn a_holder_that_cannot_renew_its_address_leaves_it_to_the_others_when_it_expires() {
+    let decisions = &mut holder(ORIGINAL);
+    assert_eq!([60, 1].map(|seconds| stays(decisions, Message::Released, ORIGINAL, seconds)), [true, false]);
+    assert!((0..5 * SECOND).all(|_| decisions.tick().is_empty()));
 }
 
 #[test]

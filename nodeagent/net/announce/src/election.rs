@@ -184,6 +184,8 @@ impl Election {
         }
         let mut is_foreign = self.waiting.is_foreign;
         match (message, membership) {
+            // A holder whose agent has restarted gives no version until it has read the API.
+            (Message::Holding(Priority { nodes: 0, .. }), Membership::Own) => is_foreign = false,
             (Message::Holding(other), Membership::Own) => (self.holders_nodes, is_foreign) = (other.nodes, false),
             (Message::Holding(_), Membership::Foreign) => is_foreign = true,
             _ => {}

@@ -12,6 +12,7 @@ use crate::owner::Balancer;
 /// Each address comes with the index of the interface to its subnet, and with whether its ports are open.
 pub(crate) fn ruleset<'a>(balancers: impl IntoIterator<Item = (&'a Balancer, u32, bool)>) -> Ruleset {
     let (addresses, ports, links) = (Name::new("announced"), Name::new("service-ports"), Name::new("links"));
+    let closed = Name::new("closed");
     let chain = |name, hook, open: Option<_>| {
         let rules = [text!("ct direction reply accept"), text!("meta l4proto 1 accept")].into_iter().chain(open);
         let rules = [text!("meta nfproto != ipv4 accept"), text!("ip daddr != @", addresses, " accept")]
@@ -24,6 +25,12 @@ pub(crate) fn ruleset<'a>(balancers: impl IntoIterator<Item = (&'a Balancer, u32
         Item::set(&addresses, text!("type ipv4_addr")),
         Item::set(&ports, text!("type ipv4_addr . inet_proto . inet_service")),
         Item::set(&links, text!("type ipv4_addr . iface_index")),
+        Item::set(&closed, text!("type ipv4_addr")),
+        Item::base_chain(
+            &Name::new("own-before-nat"),
+            text!("type filter hook output priority -150"),
+            vec![text!("ip daddr @", closed, " drop")],
+        ),
         Item::base_chain(
             &Name::new("not-held"),
             text!("type filter hook prerouting priority -300"),
@@ -40,6 +47,7 @@ pub(crate) fn ruleset<'a>(balancers: impl IntoIterator<Item = (&'a Balancer, u32
     for (Balancer { address, ports: open, .. }, interface, is_open) in balancers {
         items.push(Item::element(&addresses, text!(address)));
         items.push(Item::element(&links, text!(address, " . ", interface)));
+        items.extend((!is_open).then(|| Item::element(&closed, text!(address))));
         let keys = open.iter().map(|(protocol, port)| text!(address, " . ", protocol.number(), " . ", port));
         items.extend(keys.filter(|_| is_open).map(|key| Item::element(&ports, key)));
     }
