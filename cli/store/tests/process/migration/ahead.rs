@@ -258,8 +258,14 @@ async fn snapshot_from_etcds_leader_is_converted_again_or_imported_in_full() {
     servers[2].start(&etcd).await;
     let converted_again = || log(&servers[2]).split("converting again").skip(1).any(|it| it.contains("ready for"));
     assert!(eventually(async || converted_again()).await, "{}", log(&servers[2]));
-    let expected = served(&servers[2].client()).await;
     terminate(running).await;
+    // A state that ends at the snapshot itself is not adopted. The second put makes etcd log that the first is committed.
+    for value in ["first", "second"] {
+        servers[2].client().put(kv::put("/after", value)).await.unwrap();
+    }
+    terminate(convert(&servers[2]).await).await;
+    assert!(!log(&servers[2]).contains("converting"), "{}", log(&servers[2]));
+    let expected = served(&servers[2].client()).await;
     for server in &mut servers {
         server.stop(Signal::KILL).await;
     }
