@@ -452,7 +452,9 @@ impl Drop for Group<'_> {
 
 /// What is applied, and how far that is.
 fn write_in_two(engine: &dyn Engine, batch: Batch) -> Result<(), engine::Error> {
-    let is_applied = |op: &Op| matches!(op, Op::Put(Family::Meta, key, _) if key[..] == *schema::META_APPLIED);
+    // The table of batches says how far too. Written with the data, it would make a replay skip clients' writes.
+    let is_position = |key: &[u8]| key == schema::META_APPLIED || key.starts_with(crate::apply::batches::TABLE);
+    let is_applied = |op: &Op| matches!(op, Op::Put(Family::Meta, key, _) if is_position(key));
     let (applied, rest) = batch.ops.into_iter().partition(is_applied);
     engine.write(Batch { ops: rest })?;
     engine.write(Batch { ops: applied })
