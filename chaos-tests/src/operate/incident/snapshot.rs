@@ -5,11 +5,14 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use rand::SeedableRng as _;
+use rand::distr::{Alphanumeric, SampleString as _};
+use rand::rngs::StdRng;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{LARGE_VALUE_BYTES, PURGE_ENTRIES, Script, until_ok};
 use crate::fault::figures;
-use crate::history::Figures;
+use crate::history::{Figures, Put, Request};
 use crate::operate::members::leader;
 
 const SENT: &str = "etcd_network_snapshot_send_success";
@@ -24,11 +27,19 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A transfer to a member that does not listen yet is in flight for fewer polls than this.
 const POLLS_IN_FLIGHT: u32 = 3;
 
+/// A put of a new key. Its value is random after the key, because a member sends its files compressed.
+fn ballast(script: &Script<'_>, seed: usize) -> Request {
+    let key = script.unique();
+    let padding =
+        Alphanumeric.sample_string(&mut StdRng::seed_from_u64(seed as u64), LARGE_VALUE_BYTES - key.len() - 1);
+    Request::Put(Put { value: format!("{key}.{padding}"), key, ..Put::default() })
+}
+
 pub(super) async fn play(script: &Script<'_>) -> Result<Figures> {
     let (hosts, member) = (script.hosts, script.follower()?);
     let mut session = script.session(script.leader)?;
-    for _ in 0..BALLAST_PUTS {
-        until_ok(&mut session, || script.put(LARGE_VALUE_BYTES)).await;
+    for number in 0..BALLAST_PUTS {
+        until_ok(&mut session, || ballast(script, number)).await;
         sleep(BALLAST_PAUSE).await;
     }
     hosts.take_down(member, false).await?;
