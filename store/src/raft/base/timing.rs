@@ -22,16 +22,20 @@ pub(crate) struct Timing {
     pub(crate) pre_vote: bool,
     /// How long a request may take altogether: 5 s for the disks and two elections, as etcd.
     pub(crate) budget: Duration,
+    /// Whether another member could call this one. With port 0 in all its peer URLs, none knows where it listens.
+    is_reachable: bool,
 }
 
 impl Timing {
     pub(crate) fn new(config: &config::Config) -> Self {
         let election = config.election_timeout;
+        let mut peer_urls = config.listen_peer_urls.iter().chain(&config.initial_advertise_peer_urls);
         Self {
             heartbeat: config.heartbeat_interval,
             election,
             pre_vote: config.pre_vote,
             budget: Duration::from_secs(5) + 2 * election,
+            is_reachable: peer_urls.any(|url| url.is_unix() || url.port() != 0),
         }
     }
 
@@ -42,7 +46,7 @@ impl Timing {
 
     /// How long a lone voter serves no client after its start. A leader elsewhere sends it at least two heartbeats meanwhile.
     pub(crate) fn probation(&self) -> Duration {
-        self.election / 2
+        if self.is_reachable { self.election / 2 } else { Duration::ZERO }
     }
 
     /// The longest wait for a response that needs the peer's disk: a round trip, the sync under way, and its own.
@@ -101,6 +105,24 @@ mod tests {
             let openraft = openraft_config(&config, Timing::new(&config));
             let openraft = openraft.unwrap_or_else(|error| panic!("{heartbeat} ms × {factor}: {error}"));
             assert!(openraft.election_timeout_min > openraft.heartbeat_interval, "{heartbeat} ms × {factor}");
+        }
+    }
+
+    #[test]
+    fn a_lone_voter_waits_only_if_another_member_could_call_it() {
+        for (listen, advertise, millis) in [
+            ("https://127.0.0.1:0", "https://127.0.0.1:0", 0),
+            ("http://127.0.0.1:2380", "http://127.0.0.1:2380", 500),
+            ("http://127.0.0.1:0", "http://127.0.0.1:2380", 500),
+            ("http://127.0.0.1:0,http://127.0.0.1:2380", "http://127.0.0.1:0", 500),
+            ("unix://localhost:0", "unix://localhost:0", 500),
+        ] {
+            let config = config::Config {
+                listen_peer_urls: config::Url::parse_list(listen).unwrap(),
+                initial_advertise_peer_urls: config::Url::parse_list(advertise).unwrap(),
+                ..config::Config::default()
+            };
+            assert_eq!(Timing::new(&config).probation(), Duration::from_millis(millis), "{listen} as {advertise}");
         }
     }
 
