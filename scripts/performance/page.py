@@ -13,18 +13,19 @@ from tables import line
 PAGE, README, CHART = "docs/performance.md", "README.md", "docs/images/performance.svg"
 # A column with one of these titles has Fairlead's figure divided by the other program's.
 RATIO_COLUMNS = "ratio", "rate", "time", "p50", "p99", "CPU", "memory", "growth"
-# The README's rows: the section, a pattern for the first cell, and the column of the ratio.
+# The README's rows: the section, a pattern for the first cell, the column of the ratio, and the program that it compares with, if
+# that is only one of the section's.
 HEADLINES = [
-    ("failover", "leader is killed: median gap", "ratio"),
-    ("failover", "leader is killed: failed writes", "ratio"),
-    ("failover", "leader is restarted with SIGTERM: median gap", "ratio"),
-    ("store", "`put-64`", "rate"),
-    ("store", "`get-64`", "rate"),
-    ("store", "members' memory", "ratio"),
-    ("apiserver", "`api-create-pod`", "CPU"),
-    ("scheduler-controllers-and-node-agent", "`schedule-plain`", "rate"),
-    ("scheduler-controllers-and-node-agent", "`idle`", "memory"),
-    ("5000-nodes-and-150000-pods", "fake nodes are Ready", "ratio"),
+    ("failover", "leader is killed: median gap", "ratio", "etcd"),
+    ("failover", "leader is killed: failed writes", "ratio", "etcd"),
+    ("failover", "leader is restarted with SIGTERM: median gap", "ratio", "etcd"),
+    ("store", "`put-64`", "rate", ""),
+    ("store", "`get-64`", "rate", ""),
+    ("store", "members' memory", "ratio", ""),
+    ("apiserver", "`api-create-pod`", "CPU", ""),
+    ("scheduler-controllers-and-node-agent", "`schedule-plain`", "rate", "Kubernetes"),
+    ("scheduler-controllers-and-node-agent", "`idle`", "memory", ""),
+    ("5000-nodes-and-150000-pods", "fake nodes are Ready", "ratio", ""),
 ]
 
 
@@ -93,18 +94,19 @@ def cells(page):
 
 
 def readme_table(page):
-    def row(cell, lead=""):
+    def row(cell, lead="", program=""):
         others = re.search(r"Compared with (.+?)\.\s", region(page, cell.anchor)[1])
+        others = others and re.search(rf"({program} [\d.]+)" if program else "(.+)", others[1])
         column = "rate" if cell.is_rate() else cell.column
         ratio = cell.ratio and f"{cell.ratio} ×" + ("" if column == "ratio" else f" the {column}")
         return line(f"{lead}[{cell.label}]({PAGE}#{cell.anchor})", cell.ours, ratio, others[1] if others and ratio else "")
 
     found, text = list(cells(page)), "| figure | Fairlead | ratio | compared with |\n|---|---:|---:|---|\n"
-    for anchor, pattern, column in HEADLINES:
+    for anchor, pattern, column, program in HEADLINES:
         matches = [cell for cell in found if (cell.anchor, cell.column) == (anchor, column) and pattern in cell.label]
         if len(matches) != 1:
             raise Failure(f"{PAGE}#{anchor} must have one row with {pattern!r} for the README, and has {len(matches)}")
-        text += row(matches[0])
+        text += row(matches[0], program=program)
     measured = [cell for cell in found if cell.ratio]
     return text + (row(max(measured, key=Cell.cost), "**The worst ratio:** ") if measured else "")
 
