@@ -51,10 +51,15 @@ pub(super) fn check(location: &Location) -> Result<Vec<Check>, Check> {
     };
     let identity =
         report.identity.as_ref().map(|it| format!("member {} ({:x}) of cluster {:x}", it.name, it.member, it.cluster));
+    let last = report.log.as_ref().and_then(|log| log.last);
+    let database = match (report.applied, last) {
+        (None, Some(_)) => "not flushed yet; the data is in the Raft log".to_owned(),
+        (applied, _) => entry(applied),
+    };
     let parts = [
         ("identity", Part::Identity, identity.unwrap_or_default()),
-        ("raft-log", Part::Log, entry(report.log.as_ref().and_then(|log| log.last))),
-        ("database", Part::State, entry(report.applied)),
+        ("raft-log", Part::Log, entry(last)),
+        ("database", Part::State, database),
     ];
     let checks = parts.map(|(name, part, finding)| match report.problems.iter().find(|problem| problem.part == part) {
         Some(problem) => failure(name, problem, location),

@@ -5,7 +5,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{cluster, etcdctl, fairlead, finish, real_etcd, unused_url, url};
+use super::{cluster, etcdctl, fairlead, finish, real_etcd, run, unused_url, url};
 use crate::node::{Node, READY};
 use crate::pki::Pki;
 
@@ -20,6 +20,16 @@ async fn doctor(node: &Node, line: &str) -> (Option<i32>, impl Fn(&str) -> Vec<S
         checks.map(|check| check["level"].as_str().unwrap().to_owned()).collect()
     };
     (finished.status, levels)
+}
+
+#[tokio::test]
+async fn a_member_that_was_killed_before_its_first_flush_is_not_called_empty() {
+    let mut node = Node::new("http", "--data-dir=d");
+    node.start().await;
+    etcdctl(&format!("--endpoints={} put key value", url(node.client_port))).await;
+    node.kill().await;
+    let text = run(&node, "doctor --data-dir=d", 0, "the data is in the Raft log").await;
+    assert!(!text.contains("empty"), "{text}");
 }
 
 #[tokio::test]
