@@ -74,8 +74,9 @@ async fn members_agree_whether_the_command_runs_was_killed_or_never_ran() {
     }
     let (running, mut killed) = tokio::join!(convert(&servers[0]), convert(&servers[1]));
     assert!(output(&mut command(&servers[0])).await.unwrap_err().contains("another process uses"));
-    client.role_add("later").await.unwrap();
     let learner = client.member_add(vec!["http://127.0.0.1:1".into()], true).await.unwrap().member.unwrap();
+    // etcd drops a change of members that directly follows another (etcd#14040). This write orders them.
+    client.role_add("later").await.unwrap();
     client.member_remove(learner.id).await.unwrap();
     populate(&client, "/during", true).await;
     killed.kill().await.unwrap();

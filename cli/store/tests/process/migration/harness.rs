@@ -180,6 +180,17 @@ impl Server {
     }
 }
 
+/// Shows the end of the member's log when a test fails, because the log is deleted with the directory.
+impl Drop for Server {
+    fn drop(&mut self) {
+        if std::thread::panicking() && self.path("log").exists() {
+            let log = self.log();
+            let lines: Vec<&str> = log.lines().collect();
+            eprintln!("the log of {} ends:\n{}", self.name, lines[lines.len().saturating_sub(15)..].join("\n"));
+        }
+    }
+}
+
 /// Writes keys under `prefix`: several versions, a large value, a lease, and revisions with several changes. With `compact`,
 /// compacts at a deletion in the middle of that.
 pub(super) async fn populate(client: &etcd::Client, prefix: &str, compact: bool) {
