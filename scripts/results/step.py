@@ -26,6 +26,8 @@ class Step:
     alone: bool = False
     # It tests another program, whose violations are its result.
     expects_violations: bool = False
+    # It ends after a fixed time, usually before it has used all of its seeds.
+    is_timed: bool = False
 
     def variables(self, number):
         first = (number - 1) * self.seeds + 1
@@ -56,6 +58,8 @@ class Outcome:
 
     def label(self):
         last, seeds = self.round * self.step.seeds, self.step.seeds
+        if self.step.is_timed:
+            return f"`{self.step.name}` (seeds from {last - seeds + 1} on)"
         return f"`{self.step.name}`" + {0: "", 1: f" (seed {last})"}.get(seeds, f" (seeds {last - seeds + 1} to {last})")
 
 

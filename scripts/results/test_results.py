@@ -14,7 +14,7 @@ PROGRAMS = "cluster-tests cli-tests simulation-tests mutation-tests history fair
 ROWS = """
 from step import Row, Step
 def table():
-    step = lambda name, command: Step(name, f"echo {name} >>$PROOF_DIR/ran; {command}", r"^(?P<n>\\d+) writes", %d, alone=True)
+    step = lambda name, command: Step(name, f"echo {name} >>$PROOF_DIR/ran; {command}", r"^(?P<n>\\d+) writes", %d, alone=True, is_timed=%r)
     return [Row(name, "{n} writes", [step(name, command)]) for name, command in %r.items()]
 """
 PASS = "echo 5 writes"
@@ -51,8 +51,8 @@ class Proof(unittest.TestCase):
         self.binary.write_text(f'#!/bin/sh\n[ "$1" = version ] || exec "$REAL_FAIRLEAD" "$@"\n{version}\n')
         self.binary.chmod(0o755)
 
-    def given(self, seeds=0, **commands):
-        (self.tree / "scripts/results/rows.py").write_text(ROWS % (seeds, commands))
+    def given(self, seeds=0, is_timed=False, **commands):
+        (self.tree / "scripts/results/rows.py").write_text(ROWS % (seeds, is_timed, commands))
         self.page.write_text("They ran on paper.\n" + "".join(f"| `{name}` | test | old | 0 |\n" for name in commands))
         self.build()
 
@@ -128,6 +128,11 @@ class Proof(unittest.TestCase):
         self.given(seeds=10, a="echo $SEED writes; [ $SEED_RANGE != 21..31 ]")
         self.prove(1)
         self.assertEqual(self.results(), ["**failed**: `a` (seeds 21 to 30). The rest: 12 writes"])
+
+    def test_a_timed_step_claims_no_last_seed(self):
+        self.given(seeds=100, is_timed=True, a="exit 1")
+        self.prove(1)
+        self.assertEqual(self.results(), ["**failed**: `a` (seeds from 1 on)"])
 
     def test_the_time_limit_stops_a_step_and_holds_across_starts(self):
         self.given(a="exec sleep 600", b=PASS)
