@@ -104,9 +104,10 @@ pub(super) fn ended(remote: Remote, error: &(dyn Error + 'static)) {
         matches!(kind, Some(io::ErrorKind::TimedOut | io::ErrorKind::InvalidData))
             || cause.downcast_ref::<hyper::Error>().is_some_and(|error| error.is_parse() || error.is_user())
     });
+    let text = || causes().map(ToString::to_string).collect::<Vec<_>>().join(": ");
     if is_ours {
-        closing(remote, &causes().map(ToString::to_string).collect::<Vec<_>>().join(": "));
+        closing(remote, &text());
     } else {
-        tracing::debug!("remote-addr" = %remote, %error, "connection ended");
+        tracing::debug!("remote-addr" = %remote, reason = text(), "connection ended");
     }
 }

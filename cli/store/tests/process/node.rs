@@ -70,6 +70,11 @@ impl Node {
         self.args.extend(args.split_whitespace().map(str::to_owned));
     }
 
+    pub(crate) fn signal(&self, signal: rustix::process::Signal) {
+        let pid = self.process.as_ref().unwrap().id().unwrap();
+        rustix::process::kill_process(rustix::process::Pid::from_raw(pid.cast_signed()).unwrap(), signal).unwrap();
+    }
+
     /// Kills the process, if it runs.
     pub(crate) async fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {

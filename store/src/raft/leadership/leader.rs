@@ -175,27 +175,31 @@ impl Leadership {
 /// What is believed, and until when without further news.
 struct Belief {
     leader: Option<u64>,
+    /// The term of `leader`, which openraft may not have taken up yet.
+    term: u64,
     until: Option<Instant>,
 }
 
 fn believe(leadership: &Leadership) -> Belief {
-    let (later, metrics) = (leadership.later_leader(), leadership.replica.raft.metrics());
+    let (later, metrics) = (leadership.later_term(), leadership.replica.raft.metrics());
     let metrics = metrics.borrow_watched();
+    let (leader, term) =
+        later.map_or((metrics.current_leader, metrics.current_term), |later| (Some(later.leader), later.number));
     let lease = leadership.replica.timing.lease();
     let me = leadership.replica.me;
     let proof = match metrics.state {
         _ if later.is_some() => leadership.heard.at(),
         // A lone voter needs no quorum but its own.
         ServerState::Leader if metrics.membership_config.voter_ids().all(|voter| voter == me) => {
-            return Belief { leader: Some(me), until: None };
+            return Belief { leader: Some(me), term, until: None };
         }
         ServerState::Leader => metrics.last_quorum_acked.map(|acked| Instant::now() - acked.elapsed()),
         _ => leadership.heard.at(),
     };
     let until = proof.map(|at| at + lease);
     match until.filter(|until| *until > Instant::now()) {
-        Some(until) => Belief { leader: later.or(metrics.current_leader), until: Some(until) },
-        None => Belief { leader: None, until: None },
+        Some(until) => Belief { leader, term, until: Some(until) },
+        None => Belief { leader: None, term, until: None },
     }
 }
 
@@ -218,7 +222,7 @@ pub(crate) async fn follow(leadership: Arc<Leadership>, followed: Followed, shut
         leadership.heard.silent.store(belief.leader.is_none(), Ordering::Release);
         let believed = belief.leader.map(MemberId);
         if leader.send_if_modified(|known| std::mem::replace(known, believed) != believed) {
-            leadership.note_leader(believed);
+            leadership.note_leader(believed, belief.term);
         }
         if believed.is_some() && seen != believed {
             if let Some(MemberId(deposed)) = std::mem::replace(&mut seen, believed) {

@@ -12,7 +12,6 @@ pub(super) mod transfer;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::{RwLock, RwLockReadGuard, watch};
 
 use crate::raft::base::consensus::{MemberId, Unserved};
@@ -81,8 +80,7 @@ impl Leadership {
         }
     }
 
-    fn note_leader(&self, leader: Option<MemberId>) {
-        let term = self.replica.raft.metrics().borrow_watched().current_term;
+    fn note_leader(&self, leader: Option<MemberId>, term: u64) {
         match leader {
             Some(leader) => tracing::info!(target: "raft", %leader, term, "a leader is known"),
             None => tracing::warn!(target: "raft", term, "no message from a leader within the leader lease"),

@@ -1,9 +1,11 @@
-//! What `--log-level debug` adds.
+//! What the log says about requests and elections.
 
 use fairlead_etcd_client::kv;
+use rustix::process::Signal;
 
-use super::harness::found;
+use super::harness::{found, id_of};
 use super::sick::make_first_lead;
+use crate::node::eventually;
 
 #[tokio::test]
 async fn debug_lines_explain_a_request_and_an_election_and_hold_no_values() {
@@ -21,4 +23,30 @@ async fn debug_lines_explain_a_request_and_an_election_and_hold_no_values() {
     assert!(logs.contains("vote granted"), "{logs}");
     let value_as_numbers = format!("{:?}", b"the-value");
     assert!(!logs.contains("the-value") && !logs.contains(value_as_numbers.trim_matches(['[', ']'])), "{logs}");
+}
+
+#[tokio::test]
+async fn a_leader_that_resumes_logs_its_successor_with_the_successors_term() {
+    let servers = found::<3>("").await;
+    make_first_lead(&servers).await;
+    let first = id_of(&servers[0]).await;
+    let status = async || servers[1].client().status().await.unwrap();
+    assert!(eventually(async || status().await.leader == first).await, "{}", servers[1].log());
+    servers[0].signal(Signal::STOP);
+    assert!(eventually(async || ![0, first].contains(&status().await.leader)).await, "{}", servers[1].log());
+    let new_term = status().await.raft_term;
+    servers[0].signal(Signal::CONT);
+
+    // The leaders and terms in a log. The last line may be incomplete.
+    let known = |log: &str| -> Vec<(String, u64)> {
+        let lines = log.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
+        let lines = lines.filter(|line| line["msg"] == "a leader is known");
+        lines.map(|line| (line["leader"].as_str().unwrap().to_owned(), line["term"].as_u64().unwrap())).collect()
+    };
+    let follows = async || known(&servers[0].log()).iter().any(|(_, term)| *term >= new_term);
+    assert!(eventually(follows).await, "{}", servers[0].log());
+    let all = known(&servers.each_ref().map(|server| server.log()).join("\n"));
+    for (leader, term) in &all {
+        assert!(all.iter().all(|other| other.1 != *term || other.0 == *leader), "two leaders of term {term}: {all:?}");
+    }
 }
