@@ -6,6 +6,7 @@ mod chaos_controller;
 mod chaos_kubeconfig;
 mod damage;
 mod dashboard;
+mod debug_log;
 mod demo;
 mod dev;
 mod differential;

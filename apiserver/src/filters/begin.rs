@@ -9,7 +9,7 @@ use axum::body::Body;
 use http::{HeaderName, HeaderValue, Request, Response};
 
 use super::body::Ending;
-use super::{Filter, Next};
+use super::{Filter, Next, stats};
 use crate::authn::Peer;
 use crate::call::Call;
 use crate::registry::world::{Real, uid};
@@ -30,7 +30,11 @@ impl Filter for Begin {
         let call = Arc::new(Call::new(id, peer));
         let ending = Ending::of(Arc::clone(&call));
         request.extensions_mut().insert(call);
-        let mut response = next.serve(request).await.map(|body| ending.with(body));
+        let response = match stats::is_enabled() {
+            true => stats::serve(request, next).await,
+            false => next.serve(request).await,
+        };
+        let mut response = response.map(|body| ending.with(body));
         response.headers_mut().entry(AUDIT_ID).or_insert(header);
         response
     }

@@ -24,6 +24,7 @@ mod impersonate;
 mod metrics;
 mod panic;
 mod request_info;
+mod stats;
 mod timeout;
 mod warnings;
 

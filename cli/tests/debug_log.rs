@@ -1,0 +1,138 @@
+//! What `--v=4` adds to the apiserver's log.
+
+use std::fs::{self, File};
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use fairlead_apiserver_base::remote::Remote;
+use fairlead_apiserver_base::remote::mock::{self, Ca, Mock, eventually};
+use fairlead_chaos_tests::cluster::process::{Cluster, Config, Port};
+use http::{Method, Request};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+
+const TOKEN: &str = "the-token";
+const SECRETS: &str = "/api/v1/namespaces/default/secrets";
+const WEBHOOK_DELAY: Duration = Duration::from_millis(200);
+
+struct Apiserver {
+    _process: Child,
+    directory: TempDir,
+    port: Port,
+    remote: Remote,
+}
+
+impl Apiserver {
+    async fn start(store: &Cluster, ca: &Ca) -> Result<Apiserver> {
+        let (directory, port, leaf) = (tempfile::tempdir()?, Port::reserve()?, ca.issue("server", &["127.0.0.1"]));
+        fs::write(directory.path().join("apiserver.crt"), leaf.certificate.pem())?;
+        fs::write(directory.path().join("apiserver.key"), leaf.key.serialize_pem())?;
+        fs::write(directory.path().join("tokens"), format!("{TOKEN},admin,1,system:masters\n"))?;
+        let flags = format!(
+            "apiserver --v=4 --logging-format=json --token-auth-file=tokens --authorization-mode=RBAC --cert-dir=. \
+             --bind-address=127.0.0.1 --secure-port={} --etcd-servers={} --service-account-issuer=https://issuer.test \
+             --service-account-key-file=apiserver.crt --service-account-signing-key-file=apiserver.key",
+            port.address().port(),
+            store.members()[0].client_url()
+        );
+        let mut command = Command::new(env!("CARGO_BIN_EXE_fairlead"));
+        command.args(flags.split(' ')).current_dir(&directory).kill_on_drop(true);
+        let process = command.stdin(Stdio::null()).stderr(File::create(directory.path().join("log"))?).spawn()?;
+        let remote = Remote::new(Some(ca.pem().as_bytes()), None)?;
+        let server = Apiserver { _process: process, directory, port, remote };
+        for path in ["/readyz", "/api/v1/namespaces/default"] {
+            let is_there =
+                async || server.send("start", Method::GET, path, &Value::Null).await.is_ok_and(|it| it == 200);
+            assert!(eventually(is_there).await, "{path}: {}", server.log());
+        }
+        Ok(server)
+    }
+
+    fn log(&self) -> String {
+        String::from_utf8_lossy(&fs::read(self.directory.path().join("log")).unwrap()).into_owned()
+    }
+
+    async fn send(&self, id: &str, method: Method, path: &str, body: &Value) -> Result<u16> {
+        let request = Request::builder().method(method).uri(format!("https://{}{path}", self.port.address()));
+        let request = request.header("authorization", format!("Bearer {TOKEN}")).header("audit-id", id);
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let request = request.header("content-type", "application/json").body(body.into())?;
+        Ok(self.remote.send(request).await?.status().as_u16())
+    }
+
+    /// Waits for the message about the request with this audit ID.
+    async fn stats(&self, id: &str) -> Result<Value> {
+        let find = || {
+            let log = self.log();
+            let mut lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+            lines.find(|line| line["msg"] == "request stats" && line["audit-id"] == id)
+        };
+        eventually(async || find().is_some()).await;
+        find().with_context(|| format!("no message about {id}: {}", self.log()))
+    }
+}
+
+fn time(stats: &Value, field: &str) -> Duration {
+    Duration::from_micros(stats[field].as_u64().unwrap_or_else(|| panic!("no {field} in {stats}")))
+}
+
+#[tokio::test]
+async fn request_stats_name_a_slow_webhook_and_a_hung_store_and_hold_no_values() -> Result<()> {
+    let (store, ca) = (Cluster::start(Config { members: 1, ..Config::new(crate::settings::ours()) }).await?, Ca::new());
+    let server = Apiserver::start(&store, &ca).await?;
+    let webhook = Mock::https(&ca, async |call: mock::Call| {
+        if call.body.contains("hanging") {
+            std::future::pending::<()>().await;
+        }
+        tokio::time::sleep(WEBHOOK_DELAY).await;
+        let review: Value = serde_json::from_str(&call.body).unwrap();
+        let response = json!({"uid": review["request"]["uid"], "allowed": true});
+        mock::json(json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response}))
+    })
+    .await;
+    let configuration = json!({"metadata": {"name": "slow"}, "webhooks": [{
+        "name": "slow.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"], "timeoutSeconds": 30,
+        "clientConfig": {"url": webhook.url, "caBundle": STANDARD.encode(ca.pem())},
+        "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["secrets"]}],
+    }]});
+    let path = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
+    assert_eq!(server.send("configure", Method::POST, path, &configuration).await?, 201);
+
+    let secret = json!({"metadata": {"name": "a"}, "stringData": {"key": "the-value"}});
+    let is_in_force = async || {
+        server.send("dry", Method::POST, &format!("{SECRETS}?dryRun=All"), &secret).await.unwrap();
+        !webhook.calls().is_empty()
+    };
+    assert!(eventually(is_in_force).await, "{}", server.log());
+    assert_eq!(server.send("create", Method::POST, &format!("{SECRETS}?fieldManager=the-query"), &secret).await?, 201);
+    let stats = server.stats("create").await?;
+    let texts = ["method", "path", "slowest_webhook"].map(|field| stats[field].as_str());
+    assert_eq!((texts, stats["code"].as_u64()), (["POST", SECRETS, "slow.example.com"].map(Some), Some(201)));
+    let [admission, stored, total] = ["admission_us", "store_us", "total_us"].map(|field| time(&stats, field));
+    assert!(admission >= WEBHOOK_DELAY && !stored.is_zero() && admission + stored <= total, "{stats}");
+
+    let hanging = json!({"metadata": {"name": "hanging"}});
+    let has_arrived = async || webhook.calls().iter().any(|call| call.body.contains("hanging"));
+    tokio::select! {
+        sent = server.send("left", Method::POST, SECRETS, &hanging) => panic!("the webhook did not hang: {sent:?}"),
+        has_arrived = eventually(has_arrived) => assert!(has_arrived),
+    }
+    assert_eq!(server.stats("left").await?["code"], Value::Null);
+
+    // This request's only call to the store never returns.
+    store.members()[0].pause()?;
+    assert_eq!(server.send("deadline", Method::GET, &format!("{SECRETS}/a?timeout=2s"), &Value::Null).await?, 504);
+    let stats = server.stats("deadline").await?;
+    assert!(stats["code"] == 504 && !time(&stats, "store_us").is_zero(), "{stats}");
+
+    let log = server.log();
+    for text in [TOKEN, "the-value", &STANDARD.encode("the-value"), "the-query"] {
+        assert!(!log.contains(text), "{text}: {log}");
+    }
+    store.members()[0].resume()?;
+    Ok(store.shutdown().await?)
+}
