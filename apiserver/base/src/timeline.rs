@@ -1,4 +1,4 @@
-//! The steps of the request that the current task serves, for the change journal, traces and the debug log.
+//! The steps of the request that the current task serves, for the change journal and for traces.
 //!
 //! Outside [`Timeline::scope`] nothing is recorded.
 
@@ -54,8 +54,6 @@ pub struct Timeline {
     pub steps: Vec<Step>,
     /// How many of the steps belong to the request's earlier writes.
     pub steps_recorded: usize,
-    /// The sum of the request's calls to the store, including those that it gave up.
-    pub store: Duration,
 }
 
 impl Timeline {
@@ -84,25 +82,4 @@ pub fn detailed_step(name: &'static str, detail: Cow<'static, str>, start: Insta
             timeline.steps.push(Step { name, detail, start, end });
         }
     });
-}
-
-/// A call to the store. Its time is added to the timeline when it is dropped, so a call that hangs until the deadline counts too.
-#[derive(Debug)]
-pub struct StoreCall(Instant);
-
-impl StoreCall {
-    /// A call that began at `start`.
-    pub fn since(start: Instant) -> StoreCall {
-        StoreCall(start)
-    }
-}
-
-impl Drop for StoreCall {
-    fn drop(&mut self) {
-        with(|timeline| {
-            if timeline.has_steps {
-                timeline.store += self.0.elapsed();
-            }
-        });
-    }
 }

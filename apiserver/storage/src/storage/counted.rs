@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use fairlead_api::gvk::GroupResource;
-use fairlead_apiserver_base::timeline::StoreCall;
 use fairlead_stall::Stall;
 use prometheus::{Histogram, IntCounter, IntGauge};
 use tokio::time::Instant;
@@ -35,7 +34,6 @@ impl Operation {
 
     async fn run<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         let begun = Instant::now();
-        let _call = StoreCall::since(begun);
         let answer = request.await;
         self.seconds.observe(begun.elapsed().as_secs_f64());
         self.total.inc();

@@ -28,14 +28,21 @@ async fn debug_lines_explain_a_request_and_an_election_and_hold_no_values() {
 #[tokio::test]
 async fn a_leader_that_resumes_logs_its_successor_with_the_successors_term() {
     let servers = found::<3>("").await;
-    make_first_lead(&servers).await;
-    let first = id_of(&servers[0]).await;
-    let status = async || servers[1].client().status().await.unwrap();
-    assert!(eventually(async || status().await.leader == first).await, "{}", servers[1].log());
-    servers[0].signal(Signal::STOP);
-    assert!(eventually(async || ![0, first].contains(&status().await.leader)).await, "{}", servers[1].log());
+    let ids = [id_of(&servers[0]).await, id_of(&servers[1]).await, id_of(&servers[2]).await];
+    let mut leader = None;
+    let has_leader = async || {
+        let id = servers[0].client().status().await.unwrap().leader;
+        leader = ids.iter().position(|it| *it == id);
+        leader.is_some()
+    };
+    assert!(eventually(has_leader).await, "{}", servers[0].log());
+    let leader = leader.unwrap();
+    let (paused, other) = (&servers[leader], &servers[(leader + 1) % 3]);
+    let status = async || other.client().status().await.unwrap();
+    paused.signal(Signal::STOP);
+    assert!(eventually(async || ![0, ids[leader]].contains(&status().await.leader)).await, "{}", other.log());
     let new_term = status().await.raft_term;
-    servers[0].signal(Signal::CONT);
+    paused.signal(Signal::CONT);
 
     // The leaders and terms in a log. The last line may be incomplete.
     let known = |log: &str| -> Vec<(String, u64)> {
@@ -43,8 +50,8 @@ async fn a_leader_that_resumes_logs_its_successor_with_the_successors_term() {
         let lines = lines.filter(|line| line["msg"] == "a leader is known");
         lines.map(|line| (line["leader"].as_str().unwrap().to_owned(), line["term"].as_u64().unwrap())).collect()
     };
-    let follows = async || known(&servers[0].log()).iter().any(|(_, term)| *term >= new_term);
-    assert!(eventually(follows).await, "{}", servers[0].log());
+    let follows = async || known(&paused.log()).iter().any(|(_, term)| *term >= new_term);
+    assert!(eventually(follows).await, "{}", paused.log());
     let all = known(&servers.each_ref().map(|server| server.log()).join("\n"));
     for (leader, term) in &all {
         assert!(all.iter().all(|other| other.1 != *term || other.0 == *leader), "two leaders of term {term}: {all:?}");
