@@ -27,13 +27,13 @@ struct Apiserver {
 }
 
 impl Apiserver {
-    async fn start(store: &Cluster, ca: &Ca) -> Result<Apiserver> {
+    async fn start(store: &Cluster, ca: &Ca, verbosity: u8) -> Result<Apiserver> {
         let (directory, port, leaf) = (tempfile::tempdir()?, Port::reserve()?, ca.issue("server", &["127.0.0.1"]));
         fs::write(directory.path().join("apiserver.crt"), leaf.certificate.pem())?;
         fs::write(directory.path().join("apiserver.key"), leaf.key.serialize_pem())?;
         fs::write(directory.path().join("tokens"), format!("{TOKEN},admin,1,system:masters\n"))?;
         let flags = format!(
-            "apiserver --v=4 --logging-format=json --token-auth-file=tokens --authorization-mode=RBAC --cert-dir=. \
+            "apiserver --v={verbosity} --logging-format=json --token-auth-file=tokens --authorization-mode=RBAC --cert-dir=. \
              --bind-address=127.0.0.1 --secure-port={} --etcd-servers={} --service-account-issuer=https://issuer.test \
              --service-account-key-file=apiserver.crt --service-account-signing-key-file=apiserver.key",
             port.address().port(),
@@ -83,7 +83,9 @@ fn time(stats: &Value, field: &str) -> Duration {
 #[tokio::test]
 async fn request_stats_name_a_slow_webhook_and_a_hung_store_and_hold_no_values() -> Result<()> {
     let (store, ca) = (Cluster::start(Config { members: 1, ..Config::new(crate::settings::ours()) }).await?, Ca::new());
-    let server = Apiserver::start(&store, &ca).await?;
+    let quiet = Apiserver::start(&store, &ca, 3).await?.log();
+    assert!(!quiet.contains("request stats"), "{quiet}");
+    let server = Apiserver::start(&store, &ca, 4).await?;
     let webhook = Mock::https(&ca, async |call: mock::Call| {
         if call.body.contains("hanging") {
             std::future::pending::<()>().await;
@@ -121,7 +123,13 @@ async fn request_stats_name_a_slow_webhook_and_a_hung_store_and_hold_no_values()
         sent = server.send("left", Method::POST, SECRETS, &hanging) => panic!("the webhook did not hang: {sent:?}"),
         has_arrived = eventually(has_arrived) => assert!(has_arrived),
     }
-    assert_eq!(server.stats("left").await?["code"], Value::Null);
+    let stats = server.stats("left").await?;
+    assert!(stats["code"].is_null() && stats["slowest_webhook"] == "slow.example.com", "{stats}");
+    assert!(!time(&stats, "admission_us").is_zero(), "{stats}");
+
+    let long = format!("/{}", "x".repeat(5000));
+    assert_eq!(server.send("long", Method::GET, &long, &Value::Null).await?, 404);
+    assert_eq!(server.stats("long").await?["path"], long[..1024]);
 
     // This request's only call to the store never returns.
     store.members()[0].pause()?;

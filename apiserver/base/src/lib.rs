@@ -13,6 +13,7 @@ pub mod metrics;
 pub mod objects;
 pub mod pacing;
 pub mod peer;
+pub mod phases;
 pub mod recorder;
 pub mod recover;
 pub mod refusal;

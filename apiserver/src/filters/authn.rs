@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use axum::body::Body;
 use fairlead_api::status::Status;
 use fairlead_api::user::{ANONYMOUS, UNAUTHENTICATED, User};
+use fairlead_apiserver_base::phases::Phase;
 use http::header::{AUTHORIZATION, CONNECTION, SEC_WEBSOCKET_PROTOCOL};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Version};
 use tokio::time::Instant;
@@ -52,7 +53,9 @@ impl Authenticate {
         let call = head.extensions.get::<Arc<Call>>().expect("the first filter puts it there");
         let peer = Arc::clone(&call.peer);
         let begun = Instant::now();
+        let timer = Phase::Authentication.begin();
         let found = self.authenticator.authenticate(&head, &peer).await;
+        drop(timer);
         let took = crate::timeline::step("authentication", begun);
         let (result, user) = match found {
             Ok(None) => ("failure", None),

@@ -24,6 +24,9 @@ struct Tokens;
 impl Authenticator for Tokens {
     async fn authenticate(&self, head: &http::request::Parts, _: &Peer) -> Result<Option<Authenticated>, Refused> {
         let token = head.headers.get(AUTHORIZATION).and_then(|token| token.to_str().ok()?.strip_prefix("Bearer "));
+        if token == Some("late") {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
         let user = match token {
             None => User { name: ANONYMOUS.into(), groups: vec![UNAUTHENTICATED.into()], ..User::default() },
             Some("bad") => return Err(Refused { reason: "it is bad".into() }),
@@ -43,6 +46,9 @@ struct Pods;
 #[async_trait]
 impl Authorizer for Pods {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
+        if attributes.user.name == "late" {
+            std::future::pending::<()>().await;
+        }
         if attributes.user.name == "lost" {
             return Decision::Failed { why: "nobody there".into(), is_final: false };
         }
@@ -189,6 +195,18 @@ async fn a_request_passes_with_its_user_and_every_answer_has_its_headers() {
             .get(),
         1
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn phase_that_hangs_until_the_deadline_is_measured() {
+    use fairlead_apiserver_base::phases;
+    let world = World::new();
+    let request = || Request::get("/api/v1/pods?timeout=5s").header(AUTHORIZATION, "Bearer late");
+    for request in [request(), request().header("impersonate-user", "joe")] {
+        let (status, phases) =
+            phases::scope(async { (world.ask(request, "").await.status(), phases::current()) }).await;
+        assert_eq!((status.as_u16(), phases.authentication.as_secs(), phases.authorization.as_secs()), (504, 1, 4));
+    }
 }
 
 #[tokio::test(start_paused = true)]

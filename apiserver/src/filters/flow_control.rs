@@ -9,6 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use axum::body::Body;
 use fairlead_apiserver_base::pacing;
+use fairlead_apiserver_base::phases::Phase;
 use http::header::RETRY_AFTER;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
 use http_body::Body as _;
@@ -62,7 +63,9 @@ impl Filter for Wait {
                 in_queue.inc();
                 let leave = Leave(in_queue);
                 let deadline = call.started + self.longest.min(WAIT_MAX);
+                let timer = Phase::Queue.begin();
                 let (class, seat) = control.enter_as(urgency, &info, &user, deadline).await;
+                drop(timer);
                 drop(leave);
                 let waited = crate::timeline::step("flow control", begun);
                 call.add_waited(waited);

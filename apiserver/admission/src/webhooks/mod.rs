@@ -189,6 +189,7 @@ impl Webhooks {
         at: usize,
     ) -> Result<Option<call::Answer>, Status> {
         let begun = Instant::now();
+        let _timer = fairlead_apiserver_base::phases::Phase::Webhook(hook.name()).begin();
         let answered = self.call(review, hook, found).await;
         notes.took = begun.elapsed();
         crate::timeline::detailed_step("webhook", hook.name().to_owned().into(), begun, begun + notes.took);

@@ -8,6 +8,7 @@ use fairlead_api::object::{Map, Object};
 use fairlead_api::status::Status;
 use fairlead_api::time::Instant;
 use fairlead_api::user::User;
+use fairlead_apiserver_base::phases::Phase;
 use fairlead_kinds::{Context, Part};
 
 use super::errors::About;
@@ -134,6 +135,7 @@ impl Terms {
 
     /// Lets all reviewers have their say, up to the first refusal.
     async fn ask_all(&self, review: &mut Review, step: Step) -> Result<(), Status> {
+        let _timer = Phase::Admission.begin();
         let mut watch = self.gate.times.as_ref().map(|times| times.begin(step, review.operation));
         let mut all = Ok(());
         for (at, plugin) in self.plugins(review.operation) {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use fairlead_api::gvk::GroupResource;
+use fairlead_apiserver_base::phases::Phase;
 use fairlead_stall::Stall;
 use prometheus::{Histogram, IntCounter, IntGauge};
 use tokio::time::Instant;
@@ -34,6 +35,7 @@ impl Operation {
 
     async fn run<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         let begun = Instant::now();
+        let _timer = Phase::Store.begin();
         let answer = request.await;
         self.seconds.observe(begun.elapsed().as_secs_f64());
         self.total.inc();
