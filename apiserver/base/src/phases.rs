@@ -20,7 +20,7 @@ pub enum Phase<'a> {
     Authentication,
     /// A queue of flow control.
     Queue,
-    /// Finding out whether the user may do this, or may impersonate another.
+    /// One check whether a user may do something.
     Authorization,
     /// Admission plugins, with their webhooks.
     Admission,

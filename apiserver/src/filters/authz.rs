@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use axum::body::Body;
-use fairlead_apiserver_base::phases::Phase;
 use http::{Request, Response};
 use tokio::time::Instant;
 
@@ -27,9 +26,7 @@ impl Filter for Authorize {
     async fn pass(&self, request: Request<Body>, next: Next<'_>) -> Response<Body> {
         let (call, begun) = (call(&request), Instant::now());
         let attributes = info(&request).attributes(user(&request));
-        let timer = Phase::Authorization.begin();
         let decision = self.authorizer.authorize(&attributes).await;
-        drop(timer);
         let took = crate::timeline::step("authorization", begun);
         let result = match &decision {
             Decision::Allow(_) => "allowed",

@@ -131,7 +131,7 @@ impl World {
         let parts = Parts {
             authenticator: Arc::new(Tokens),
             audiences: Vec::new(),
-            authorizer: Arc::new(Pods),
+            authorizer: Arc::new(crate::authz::Union(vec![Arc::new(Pods)])),
             auditor: Some(Arc::new(auditor)),
             admission: Admission::Counted(Arc::new(InFlight::new(1, 1))),
             lifecycle: lifecycle.clone(),

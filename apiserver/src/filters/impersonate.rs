@@ -16,7 +16,6 @@ use async_trait::async_trait;
 use axum::body::Body;
 use fairlead_api::status::Status;
 use fairlead_api::user::{ANONYMOUS, AUTHENTICATED, UNAUTHENTICATED, User};
-use fairlead_apiserver_base::phases::Phase;
 use http::{Request, Response};
 
 use super::{Filter, Next, answer, info, user};
@@ -140,7 +139,6 @@ impl Impersonate {
     }
 
     async fn check(&self, attributes: &Attributes) -> Result<(), Status> {
-        let _timer = Phase::Authorization.begin();
         self.authorizer.authorize(attributes).await.or_refusal_of(attributes)
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use fairlead_api::user::{MASTERS, User};
+use fairlead_apiserver_base::phases::Phase;
 
 use super::{Attributes, Authorizer, Decision, Held, Rule};
 
@@ -17,6 +18,8 @@ pub struct Union(pub Vec<Arc<dyn Authorizer>>);
 #[async_trait]
 impl Authorizer for Union {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
+        // Every check of the apiserver passes through exactly one union.
+        let _timer = Phase::Authorization.begin();
         let (mut reasons, mut failures) = (Vec::new(), Vec::new());
         for authorizer in &self.0 {
             match authorizer.authorize(attributes).await {
