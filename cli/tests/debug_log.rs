@@ -53,7 +53,7 @@ impl Apiserver {
     }
 
     fn log(&self) -> String {
-        String::from_utf8_lossy(&fs::read(self.directory.path().join("log")).unwrap()).into_owned()
+        String::from_utf8_lossy(&fs::read(self.directory.path().join("log")).expect("the log was created")).into_owned()
     }
 
     async fn send(&self, id: &str, method: Method, path: &str, body: &Value) -> Result<u16> {

@@ -23,7 +23,7 @@ fn named_parts(line: &str, depth: usize) -> Vec<&str> {
 
 #[test]
 fn a_part_of_raft_names_only_those_below_it() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../store/src/raft");
+    let root = PathBuf::from("../store/src/raft");
     let mut offenders = Vec::new();
     for (rank, part) in PARTS.iter().enumerate().filter(|(_, part)| **part != "node") {
         for file in files(&root.join(part)).iter().filter(|file| !file.to_string_lossy().ends_with("_test.rs")) {

@@ -411,6 +411,7 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
     ("pkg", ".dev", "somebody's package mirror"),
     ("artifact", "registry", "somebody's package mirror"),
     ("<<<<", "<<< ", "a merge conflict"),
+    ("env!(\"CARGO_", "MANIFEST_DIR", "clones share compiled tests, so use a path from the working directory"),
 ];
 
 fn top() -> PathBuf {

@@ -11,7 +11,7 @@ fn play(script: &str, args: &[&str]) {
     let Some(kubectl) = find("kubectl") else { return fairlead_dev::skip!("there is no kubectl") };
     let (scratch, ports) = (tempfile::TempDir::new().unwrap(), [(); 5].map(|()| Port::reserve().unwrap()));
     let mut dev = Dev::spawn(args);
-    let mut command = Command::new(format!("{}/tests/federation/{script}.sh", env!("CARGO_MANIFEST_DIR")));
+    let mut command = Command::new(std::path::absolute(format!("tests/federation/{script}.sh")).unwrap());
     command.env("KUBECONFIG", dev.ready()).env("FAIRLEAD_BIN", env!("CARGO_BIN_EXE_fairlead"));
     command.env("PATH", format!("{}:{}", kubectl.parent().unwrap().display(), std::env::var("PATH").unwrap()));
     command.args(ports.iter().map(|port| port.address().port().to_string()));

@@ -15,7 +15,7 @@ fn why_gives_the_root_cause_first() {
     write_image(&archive, IMAGE, "page");
     let mut dev = Dev::spawn(&["--runtime=containers", "--nodes=2", "--image-archive", archive.to_str().unwrap()]);
     let path = format!("{}:{}", find("kubectl").unwrap().parent().unwrap().display(), std::env::var("PATH").unwrap());
-    let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/why/run.sh"));
+    let mut script = Command::new(std::path::absolute("tests/why/run.sh").unwrap());
     script.env("KUBECONFIG", dev.ready()).env("FAIRLEAD_BIN", env!("CARGO_BIN_EXE_fairlead"));
     let output = script.env("PATH", path).env("HOME", scratch.path()).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
