@@ -14,7 +14,7 @@ export CARGO_TARGET_DIR ?= $(CACHE)/target
 export FUZZ_SECONDS ?= 600
 DIST ?= $(CACHE)/dist
 # The released commits, whose public Rust API must keep working.
-RELEASES := 469ad0c 993ad326 c4f97095 b2f8f472
+RELEASES := 469ad0c 993ad326 c4f97095 b2f8f472 fcb3491a
 
 # RUSTFLAGS replaces the flags of .cargo/config.toml, and RUSTC_WRAPPER its wrapper, which would otherwise add this one.
 ifneq ($(and $(RUSTC_WRAPPER),$(RUSTFLAGS),$(if $(findstring tokio_unstable,$(RUSTFLAGS)),,missing)),)

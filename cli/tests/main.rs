@@ -17,6 +17,7 @@ mod kubernetes;
 mod manual;
 mod migration;
 mod proof;
+mod released_histories;
 mod storage;
 mod swap;
 mod tools;

@@ -17,7 +17,7 @@ use super::member::{Member, free_ports};
 /// Relative to the crate, where cargo runs its tests.
 const FIXTURES: &str = "tests/fixtures";
 
-pub(crate) const RELEASES: [&str; 4] = ["469ad0c", "993ad326", "c4f97095", "b2f8f472"];
+pub(crate) const RELEASES: [&str; 5] = ["469ad0c", "993ad326", "c4f97095", "b2f8f472", "fcb3491a"];
 
 /// A longer value that repeats one byte is written as `BYTE*LENGTH`.
 const SPELLED_BYTES_MAX: usize = 192;
@@ -154,15 +154,18 @@ async fn assert_opens_whole(name: &str) {
 }
 
 #[test]
-fn fixtures_of_0_4_0_have_its_formats() {
-    for name in ["stopped", "killed", "cluster", "scheduled", "archive"] {
-        let directory = unpack(&format!("b2f8f472/{name}"));
-        let state = directory.path().join("m1.etcd/member/state/gen-0000000001");
-        let engine = RocksEngine::open(&state, &rocks::Config::default()).unwrap();
-        let meta = |key: &[u8]| engine.get(Family::Meta, key).unwrap();
-        assert_eq!(meta(schema::META_FORMAT).unwrap(), "fairlead state 3", "{name}");
-        assert_eq!(meta(b"cluster-version").unwrap()[..], 6_u32.to_be_bytes(), "{name}");
-        assert!(meta(b"lineage").is_some(), "{name}");
+fn fixtures_of_0_4_0_and_0_5_0_have_their_formats() {
+    for (release, cluster_version) in [("b2f8f472", 6_u32), ("fcb3491a", 8)] {
+        for name in ["stopped", "killed", "cluster", "scheduled", "archive"] {
+            let directory = unpack(&format!("{release}/{name}"));
+            let state = directory.path().join("m1.etcd/member/state/gen-0000000001");
+            let engine = RocksEngine::open(&state, &rocks::Config::default()).unwrap();
+            let meta = |key: &[u8]| engine.get(Family::Meta, key).unwrap();
+            assert_eq!(meta(schema::META_FORMAT).unwrap(), "fairlead state 3", "{release}/{name}");
+            assert_eq!(meta(b"cluster-version").unwrap()[..], cluster_version.to_be_bytes(), "{release}/{name}");
+            assert!(meta(b"lineage").is_some(), "{release}/{name}");
+            assert_eq!(meta(b"archive").is_some(), name == "archive" && cluster_version == 8, "{release}/{name}");
+        }
     }
 }
 
@@ -187,6 +190,7 @@ async fn directory_with_auth_opens_whole_and_its_scheduled_backups_are_kept() {
     assert_auth_and_backups_open("993ad326/scheduled", true).await;
     assert_auth_and_backups_open("c4f97095/scheduled", false).await;
     assert_auth_and_backups_open("b2f8f472/scheduled", false).await;
+    assert_auth_and_backups_open("fcb3491a/scheduled", false).await;
 }
 
 async fn assert_auth_and_backups_open(name: &str, is_exempt: bool) {

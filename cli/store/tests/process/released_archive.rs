@@ -9,8 +9,8 @@ use super::node::eventually;
 use super::released::{expected, keys, leases, start, state, unpack};
 use super::restore::{snapshot, start_restored};
 
-/// A stopped member, and its archive in `m1.archive`.
-const FIXTURE: &str = "b2f8f472/archive";
+/// Each has a stopped member, and its archive in `m1.archive`.
+const FIXTURES: [&str; 2] = ["b2f8f472/archive", "fcb3491a/archive"];
 
 /// The keys and leases of a member that is restored from the archive in `directory`.
 async fn restored(directory: &Path, point: &[&str]) -> (Vec<String>, Vec<String>) {
@@ -29,15 +29,47 @@ fn ranges(directory: &Path) -> Vec<Value> {
 
 #[test]
 fn archive_verifies_and_lists_the_same_changes() {
-    let directory = unpack(FIXTURE);
-    snapshot(directory.path(), "status m1.archive").unwrap();
-    let changes = snapshot(directory.path(), "changes m1.archive").unwrap();
-    assert_eq!(changes.lines().collect::<Vec<_>>(), expected(FIXTURE).changes);
+    for fixture in FIXTURES {
+        let directory = unpack(fixture);
+        snapshot(directory.path(), "status m1.archive").unwrap();
+        let changes = snapshot(directory.path(), "changes m1.archive").unwrap();
+        assert_eq!(changes.lines().collect::<Vec<_>>(), expected(fixture).changes, "{fixture}");
+    }
+}
+
+#[test]
+fn archive_of_0_5_0_has_a_record_that_misses_a_deleted_segment() {
+    let directory = unpack("fcb3491a/archive");
+    let directory = directory.path();
+    let timeline = directory.join("m1.archive").join(ranges(directory)[0]["timeline"].as_str().unwrap());
+    let record: Value = serde_json::from_slice(&std::fs::read(timeline.join("record.json")).unwrap()).unwrap();
+    assert_eq!(record["content"]["format"], 1);
+    let segments = Vec::from_iter(std::fs::read_dir(timeline.join("changes")).unwrap().map(|it| it.unwrap().path()));
+    for segment in &segments {
+        assert!(std::fs::read(segment).unwrap().starts_with(b"fairlead-changes\0\0\0\x02"), "{}", segment.display());
+    }
+    // Nothing but the record tells that there were any.
+    segments.iter().for_each(|segment| std::fs::remove_file(segment).unwrap());
+    snapshot(directory, "status m1.archive").unwrap_err();
+}
+
+#[tokio::test]
+async fn encrypted_archive_restores_with_its_key() {
+    let (directory, state) = (unpack("fcb3491a/encrypted"), expected("fcb3491a/encrypted").state);
+    snapshot(directory.path(), "restore m1.archive --data-dir=without-key").unwrap_err();
+    let served = restored(directory.path(), &["--key-file=m1.key"]).await;
+    assert_eq!(served, (state.keys[&state.revision].clone(), state.leases));
 }
 
 #[tokio::test]
 async fn archive_restores_the_keys_of_each_point() {
-    let (directory, expected) = (unpack(FIXTURE), expected(FIXTURE));
+    for fixture in FIXTURES {
+        assert_restores_each_point(fixture).await;
+    }
+}
+
+async fn assert_restores_each_point(fixture: &str) {
+    let (directory, expected) = (unpack(fixture), expected(fixture));
     let (directory, state) = (directory.path(), expected.state);
     let later = state.keys.iter().rev().step_by(3).take(3);
     for (revision, keys) in expected.compacted_keys.iter().chain(later) {
@@ -52,7 +84,13 @@ async fn archive_restores_the_keys_of_each_point() {
 
 #[tokio::test]
 async fn member_on_the_released_data_continues_the_archive() {
-    let (directory, mut expected) = (unpack(FIXTURE), expected(FIXTURE));
+    for fixture in FIXTURES {
+        assert_continues(fixture).await;
+    }
+}
+
+async fn assert_continues(fixture: &str) {
+    let (directory, mut expected) = (unpack(fixture), expected(fixture));
     let directory = directory.path();
     let [before] = &ranges(directory)[..] else { panic!("the fixture has one range") };
     // With an interval of a century, no backup is due and nothing expires, whatever the date.
