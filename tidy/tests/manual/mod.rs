@@ -1,21 +1,9 @@
 //! The manual's rules: every page is in an index, and the paths that programs, alerts and packages name lead somewhere.
 
-use super::{assert_none, has_anchor, rust, texts, top};
+mod released;
 
-/// What released binaries name in their messages. These stay, even when no message names them any more.
-const RELEASED: [&str; 11] = [
-    "cluster-archive.md#rotations",
-    "cluster-archive.md#what-to-keep",
-    "cluster.md#change-an-address",
-    "cluster.md#damaged-files",
-    "components.md",
-    "configuration.md",
-    "external-store.md#back-up-and-restore",
-    "external-store.md#delete-a-cluster",
-    "moving-from-k3s.md#absent-features",
-    "production.md",
-    "recovery.md",
-];
+use self::released::RELEASED;
+use super::{assert_none, has_anchor, rust, texts, top};
 
 /// Pages that only lead from a path in a message to the text, and so are in no index.
 const SIGNPOSTS: [&str; 6] =
@@ -53,7 +41,7 @@ fn every_page_is_in_an_index() {
 
 #[test]
 fn pages_that_releases_name_stay() {
-    let gone: Vec<_> = RELEASED.into_iter().filter(|named| !is_there(named)).map(str::to_owned).collect();
+    let gone: Vec<_> = RELEASED.iter().copied().filter(|named| !is_there(named)).map(str::to_owned).collect();
     assert_none(
         &gone,
         "released binaries name these; leave a page with the same headings that links to the new place:",
