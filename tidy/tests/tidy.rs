@@ -4,6 +4,7 @@
 //! work or somebody's machine; links between pages. Reads the tree and `cargo metadata`, writes nothing, takes well
 //! under a second. Each failure lists all offenders and says what to do.
 
+mod architecture;
 mod manual;
 mod performance;
 
