@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Regenerates the flag reference in docs/configuration.md from a binary's --help.
+"""Regenerates the lists of flags that do not work in docs/configuration.md, from a binary's --help.
 
 Usage: configuration.py BINARY [--check]
 
@@ -14,53 +14,20 @@ import sys
 
 PAGE = pathlib.Path(__file__).resolve().parent.parent / "docs/configuration.md"
 MARK = "<!-- Generated from here on: scripts/configuration.py PATH/TO/fairlead -->\n"
-SECTION = re.compile(r"^(\S.*):\n((?:  --.*\n    .*\n)+)", re.MULTILINE)
-FLAG = re.compile(r"  (--\S+)(?: '(.*)')?\n    (.*?)(?: \[(no effect|not supported)\b.*\])?\n")
-GROUPS = {"no effect": "Accepted without effect", "not supported": "Rejected if set"}
+FLAG = re.compile(r"  (--\S+)(?: '.*')?\n    .*?(?: \[(no effect|not supported)\b.*\])?\n")
+GROUPS = {"no effect": "These flags are accepted without effect", "not supported": "These flags are rejected if set"}
+COMPONENTS = [("Store", "store"), ("Apiserver", "apiserver")]
 
 
-def cell(text):
-    """Escapes what Markdown would interpret in a table cell."""
-    return re.sub(r"([|*<$])", r"\\\1", text)
-
-
-def tables(usage):
-    """Renders a help text that has each description below its flag: a table per section, and lists of the flags that do not work."""
+def unused_flags(usage):
+    """Lists the flags that do not work, from a help text that has each description below its flag."""
     usage = re.sub(r"(?m)^    .*(?:\n    .*)+", lambda wrapped: wrapped[0].replace("\n    ", " "), usage)
-    parts, others = [], {group: [] for group in GROUPS}
-    for title, body in SECTION.findall(usage):
-        rows = []
-        for name, default, description, group in FLAG.findall(body):
-            if group:
-                others[group].append(f"`{name}`")
-            else:
-                rows.append(f"| `{name}` | {f'`{default}`' if default else ''} | {cell(description)} |\n")
-        if rows:
-            parts.append(f"### {title}\n\n| flag | default | meaning |\n|---|---|---|\n{''.join(rows)}")
-    parts += [f"### {GROUPS[group]}\n\n{', '.join(names)}\n" for group, names in others.items() if names]
-    text = "\n".join(parts)
-    missing = [name for name in re.findall(r"^  (--\S+)", usage, re.MULTILINE) if f"`{name}`" not in text]
-    if missing or not parts:
-        sys.exit(f"configuration.py: cannot parse the help text; flags not found: {missing}")
-    return text
-
-
-def verbatim(usage):
-    return f"```text\n{usage}```\n"
-
-
-COMPONENTS = [
-    ("Store", "store", tables),
-    ("Apiserver", "apiserver", tables),
-    ("Controllers", "controllers", verbatim),
-    ("Cloud controllers", "cloud-controller-manager", verbatim),
-    ("Scheduler", "scheduler", verbatim),
-    ("Node agent", "nodeagent", verbatim),
-    ("Service proxy", "proxy", verbatim),
-    ("Server", "server", verbatim),
-    ("Agent", "agent", verbatim),
-    ("Separate components", "components", verbatim),
-]
+    flags = FLAG.findall(usage)
+    missing = set(re.findall(r"^  (--\S+)", usage, re.MULTILINE)) - {name for name, _ in flags}
+    if missing or not flags:
+        sys.exit(f"configuration.py: cannot parse the help text; flags not found: {sorted(missing)}")
+    lists = {sentence: [f"`{name}`" for name, mark in flags if mark == group] for group, sentence in GROUPS.items()}
+    return "\n".join(f"{sentence}: {', '.join(names)}.\n" for sentence, names in lists.items() if names)
 
 
 def main():
@@ -68,9 +35,9 @@ def main():
         sys.exit(__doc__)
     old = PAGE.read_text(encoding="utf-8")
     new = old[: old.index(MARK)] + MARK
-    for title, command, render in COMPONENTS:
+    for title, command in COMPONENTS:
         usage = subprocess.check_output([sys.argv[1], command, "--help"], encoding="utf-8")
-        new += f"\n## {title}\n\n{render(usage)}"
+        new += f"\n## {title}\n\n{unused_flags(usage)}"
     if not sys.argv[2:]:
         PAGE.write_text(new, encoding="utf-8")
     elif new != old:
