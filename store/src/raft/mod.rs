@@ -1,7 +1,7 @@
 //! Raft: replication, leadership and reads. openraft is named only in this room.
 //!
 //! ```text
-//! start, node, feed ─▶ service ─▶ membership ─▶ leases ─▶ writes ─▶ reads ─▶ leadership ─▶ peers ─▶ storage ─▶ base
+//! start ─▶ service ─▶ node, feed ─▶ membership ─▶ leases ─▶ writes ─▶ reads ─▶ leadership ─▶ peers ─▶ storage ─▶ base
 //! ```
 //! A part imports only those to its right, and its tasks get only that part. `tidy` checks the imports. openraft decides
 //! elections and commits; these parts own what it leaves open.

@@ -1,4 +1,4 @@
-//! The services: etcd's gRPC API on top of `raft`, `mvcc`, `watch` and `lease`. tonic is named only here and in `proto`.
+//! The services: etcd's gRPC API on top of `raft`, `mvcc`, `watch` and `lease`.
 //!
 //! A call is checked (`validate`), admitted (`kv`: quota, alarms), proposed or read, and answered with a header
 //! (`header`) or a status (`status`). What holds for every call (metrics, size limits, the caller's metadata) is in `layer`.

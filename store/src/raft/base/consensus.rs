@@ -144,7 +144,7 @@ pub trait Consensus: Send + Sync + 'static {
         false
     }
 
-    /// What is known now. Cheap: atomics only.
+    /// What is known now. Does no I/O and does not wait.
     fn status(&self) -> RaftStatus;
 
     /// Follows the leader as this member sees it; `None` where it has heard of none within the leader's lease.

@@ -1,7 +1,8 @@
 //! The leases that committed entries will change once they are applied.
 //!
 //! A renewal has to follow every committed entry that concerns its lease. It need not wait for the others, and a delete of a
-//! million keys keeps apply busy for longer than many leases last.
+//! million keys keeps apply busy for longer than many leases last. Responses on a stream come in order, but a renewal that
+//! waits during such a delete is overtaken. A follower goes on allowing that after its own delete, because the leader may finish later.
 
 use std::collections::HashMap;
 use std::ops::Range;

@@ -1,7 +1,7 @@
 //! Keeps the log short, in entries and in bytes.
 //!
 //! openraft counts entries, for its snapshots and for what it keeps behind them; but an entry of ours is a whole batch, so
-//! five thousand may be 5 MB or 500. Its own purging is off, since two that purge can contradict each other (`docs/design/raft.md`).
+//! five thousand may be 5 MB or 500. Its own purging is off, since two that purge can contradict each other.
 //! This also bounds what is replayed after a crash, which is the log behind the last snapshot: in bytes by the log's own bound,
 //! and in entries by [`REPLAYED_ENTRIES_MAX`], whatever `--snapshot-count` says.
 //! Promises: the log is purged only behind a snapshot, that is behind what is flushed, and by openraft, which spares what a
