@@ -86,6 +86,26 @@ async fn a_key_waits_for_its_own_writes_however_long_the_cache_lags() {
     }
 }
 
+/// A worker on another thread can find such an object in the cache before the handler runs.
+#[tokio::test(start_paused = true)]
+async fn a_handler_that_is_behind_hears_of_an_object_that_came_and_went() {
+    let (cluster, (heard, names)) = (Cluster::new(), std::sync::mpsc::channel());
+    let _running = cluster.start(move |context| {
+        let heard = heard.clone();
+        async move {
+            let mut controller = context.controller::<Key>("counter", "counter")?;
+            let secrets = controller.watch::<Secret>(move |delta, _| heard.send(delta.key().to_string()).unwrap());
+            let owners = controller.lister();
+            controller.run(1, Counter { bug: Bug::None, owners, secrets }).await
+        }
+    });
+    cluster.advance(1).await;
+    cluster.create(Secret::named("default", "brief"));
+    cluster.delete::<Secret>("brief");
+    cluster.advance(1).await;
+    assert_eq!(Vec::from_iter(names.try_iter()), ["default/brief"; 2]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_delete_spares_a_new_object_under_the_same_name() {
     let cluster = Cluster::new();

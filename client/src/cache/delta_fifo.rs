@@ -15,7 +15,7 @@ use super::key::Key;
 use crate::cause::Trigger;
 use crate::planted::{self, Bug};
 
-const IDLE_CAPACITY: usize = 256;
+pub(super) const IDLE_CAPACITY: usize = 256;
 
 /// A difference.
 #[derive(Clone, Debug, PartialEq)]

@@ -3,7 +3,7 @@
 //! One task ([`Informer::run`]) applies what the reflector brings, whole and in order, and puts the difference into each reader's
 //! queue. Nothing in it waits for a reader. Source: client-go `tools/cache/shared_informer.go`.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard};
@@ -15,12 +15,15 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use super::delta_fifo::{Delta, DeltaFifo};
+use super::delta_fifo::{Delta, DeltaFifo, IDLE_CAPACITY};
 use super::indexer::{Index, Indexer};
 use super::key::Key;
 use super::lister::Lister;
 use super::reflector::{Change, Reflector};
 use crate::rest::{Api, Event, Selection};
+
+/// How many differences a reader of [`Informer::every_change`] may be behind before further ones are joined.
+const UNJOINED_MAX: usize = 4096;
 
 /// What an informer keeps, and how.
 #[derive(Debug)]
@@ -45,6 +48,7 @@ static DEFAULT_TRIM: fn(&mut Object) = |object| drop(object.metadata_mut().remov
 ///
 /// Promises, while [`Informer::run`] runs and the server can be reached now and then:
 /// - the objects are, in the end, those of the server, and until then each is in a state that it had;
+/// - a relist takes effect in one step: a [`Lister`] sees all of it or none, and so does a reader that empties its queue;
 /// - an object that cannot be decoded neither stops the others nor seems absent: it is cached as a placeholder, for which
 ///   [`Object::decode_error`] is set;
 /// - [`Informer::is_synced`] is true only after a complete and consistent state has been there;
@@ -97,6 +101,10 @@ struct Mailbox {
 
 #[derive(Default)]
 struct Letters {
+    /// Differences that precede those in `fifo` and are never joined, each with whether it belongs to the first state.
+    unjoined: VecDeque<(Delta, bool)>,
+    /// While `unjoined` is shorter, all of `fifo` moves there after each change.
+    unjoined_max: usize,
     fifo: DeltaFifo,
     /// The place behind the last object of the first complete state.
     first_state_end: Option<u64>,
@@ -200,9 +208,22 @@ impl Informer {
     /// News for one reader, which begins with every object that is there. With `resync` all are told again that often, for
     /// readers whose work depends on more than the objects; the server is not asked for that.
     pub fn changes(&self, resync: Option<Duration>) -> Changes {
+        self.subscribe(resync, 0)
+    }
+
+    /// Like [`Informer::changes`], but differences are joined only while the reader is more than 4,096 behind.
+    ///
+    /// Use it to keep something up to date that is computed from a [`Lister`]. A lister can be ahead of the reader, and show a
+    /// state that joining would hide: an object that came and went, or a field that changed and changed back.
+    pub fn every_change(&self) -> Changes {
+        self.subscribe(None, UNJOINED_MAX)
+    }
+
+    fn subscribe(&self, resync: Option<Duration>, unjoined_max: usize) -> Changes {
         let mailbox = Arc::<Mailbox>::default();
         let mut readers = lock(&self.shared.readers);
         mailbox.tell(|letters| {
+            letters.unjoined_max = unjoined_max;
             for (key, object) in self.shared.read().iter() {
                 letters.fifo.put(key, None, object);
             }
@@ -241,11 +262,6 @@ impl Shared {
         match change {
             Change::Replaced(objects) => {
                 self.replace(&readers, objects);
-                for mailbox in &readers.mailboxes {
-                    mailbox.tell(|letters| {
-                        letters.first_state_end.get_or_insert(letters.fifo.end());
-                    });
-                }
                 self.synced.send_replace(true);
             }
             Change::Event(Event::Added(object) | Event::Modified(object)) => {
@@ -257,45 +273,68 @@ impl Shared {
                 // A deletion that arrives late does not remove a newer state.
                 let cached = self.read().get(&key).and_then(|cached| revision(cached));
                 if cached.zip(revision(&object)).is_none_or(|(cached, deleted)| cached <= deleted) {
-                    self.remove(&readers, &key, Some(self.trimmed(object)));
+                    self.remove(&readers, &key, self.trimmed(object));
                 }
             }
             Change::Event(Event::Bookmark { .. }) => {}
         }
     }
 
+    /// Publishes a list in one step to listers, and then in one step to each reader's queue.
     fn replace(&self, readers: &Readers, objects: Vec<Object>) {
+        // Nothing else changes the objects while `readers` is held, so listers need not wait for the comparison.
         let objects: HashMap<Key, Object> = objects.into_iter().map(|object| (Key::of(&object), object)).collect();
-        let missing: Vec<Key> =
-            self.read().iter().map(|(key, _)| key).filter(|key| !objects.contains_key(*key)).cloned().collect();
-        for key in missing {
-            self.remove(readers, &key, None);
-        }
+        let missing: Vec<(Key, Arc<Object>)> = (self.read().iter())
+            .filter(|(key, _)| !objects.contains_key(*key))
+            .map(|(key, old)| (key.clone(), Arc::clone(old)))
+            .collect();
+        let mut changed = Vec::new();
         for (key, object) in objects {
-            let object = self.trimmed(object);
+            let (old, new) = (self.read().get(&key).cloned(), self.trimmed(object));
             // By content: a restored store hands out the same resource versions again, for other states.
-            let known = self.read().get(&key).is_some_and(|old| old.fields == object.fields);
-            if !known {
-                self.put(readers, key, object);
+            if old.as_ref().is_none_or(|old| old.fields != new.fields) {
+                self.note_placeholder(&new);
+                changed.push((key, old, new));
             }
+        }
+
+        let mut cache = self.write();
+        for (key, _) in &missing {
+            cache.remove(key);
+        }
+        for (key, _, new) in &changed {
+            cache.put(key.clone(), Arc::clone(new));
+        }
+        drop(cache);
+
+        for mailbox in &readers.mailboxes {
+            mailbox.tell(|letters| {
+                missing.iter().for_each(|(key, old)| letters.fifo.gone(key, old, old, false));
+                changed.iter().for_each(|(key, old, new)| letters.fifo.put(key, old.as_ref(), new));
+                letters.first_state_end.get_or_insert(letters.fifo.end());
+            });
+        }
+    }
+
+    fn note_placeholder(&self, object: &Object) {
+        if object.decode_error().is_some() {
+            self.has_seen_placeholder.store(true, Ordering::Release);
         }
     }
 
     fn put(&self, readers: &Readers, key: Key, object: Arc<Object>) {
-        if object.decode_error().is_some() {
-            self.has_seen_placeholder.store(true, Ordering::Release);
-        }
+        self.note_placeholder(&object);
         let old = self.write().put(key.clone(), Arc::clone(&object));
         for mailbox in &readers.mailboxes {
             mailbox.tell(|letters| letters.fifo.put(&key, old.as_ref(), &object));
         }
     }
 
-    /// `last` is the state in which it ended, where that was seen.
-    fn remove(&self, readers: &Readers, key: &Key, last: Option<Arc<Object>>) {
+    /// `last` is the state in which it ended.
+    fn remove(&self, readers: &Readers, key: &Key, last: Arc<Object>) {
         let Some(old) = self.write().remove(key) else { return };
         // Of another life under the same name: the end of the one that we know was missed.
-        let last = last.filter(|last| last.uid() == old.uid());
+        let last = Some(last).filter(|last| last.uid() == old.uid());
         for mailbox in &readers.mailboxes {
             mailbox.tell(|letters| letters.fifo.gone(key, &old, last.as_ref().unwrap_or(&old), last.is_some()));
         }
@@ -304,15 +343,47 @@ impl Shared {
 
 impl Mailbox {
     fn tell(&self, letter: impl FnOnce(&mut Letters)) {
-        letter(&mut lock(&self.letters));
+        let mut letters = lock(&self.letters);
+        letter(&mut letters);
+        if letters.unjoined.len() < letters.unjoined_max {
+            letters.protect_from_joining();
+        }
+        drop(letters);
         self.arrived.notify_one();
+    }
+}
+
+impl Letters {
+    fn has_first_state_left_fifo(&self) -> bool {
+        self.first_state_end.is_some_and(|end| self.fifo.is_past(end))
+    }
+
+    fn is_first_state_taken(&self) -> bool {
+        self.has_first_state_left_fifo() && self.unjoined.front().is_none_or(|(_, is_first)| !is_first)
+    }
+
+    fn protect_from_joining(&mut self) {
+        loop {
+            let is_first = !self.has_first_state_left_fifo();
+            let Some(delta) = self.fifo.pop() else { return };
+            self.unjoined.push_back((delta, is_first));
+        }
+    }
+
+    fn pop(&mut self) -> Option<Delta> {
+        self.unjoined.pop_front().map(|(delta, _)| delta).or_else(|| {
+            // The first list made room for every object.
+            self.unjoined.shrink_to(IDLE_CAPACITY);
+            self.fifo.pop()
+        })
     }
 }
 
 /// News for one reader, at its own speed.
 ///
 /// A reader that is slow finds the differences of an object joined into one; what waits for it is never more than it knows of
-/// or could know of. It costs the others nothing. See [`Informer`] for what is promised.
+/// or could know of, apart from the differences that [`Informer::every_change`] keeps. It costs the others nothing.
+/// See [`Informer`] for what is promised.
 pub struct Changes {
     shared: Arc<Shared>,
     mailbox: Arc<Mailbox>,
@@ -336,10 +407,10 @@ impl Changes {
             {
                 let mut letters = lock(&self.mailbox.letters);
                 // To ask for the next is to be done with the last.
-                if letters.first_state_end.is_some_and(|end| letters.fifo.is_past(end)) {
+                if letters.is_first_state_taken() {
                     self.synced.send_if_modified(|synced| !std::mem::replace(synced, true));
                 }
-                if let Some(delta) = letters.fifo.pop() {
+                if let Some(delta) = letters.pop() {
                     return Some(delta);
                 }
                 if letters.ended {
@@ -380,11 +451,103 @@ impl Drop for Changes {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use fairlead_api::object::Map;
+    use futures::FutureExt as _;
 
     use super::*;
     use crate::fake::Server;
     use crate::rest::Resource;
+
+    const LIST_OBJECTS: usize = 200;
+
+    /// Relists again and again, each time with every object under a new name. Meanwhile another thread takes the names that
+    /// `observer` sees in a tight loop, and they must be those of one list.
+    fn assert_relists_are_atomic<F: FnMut() -> Vec<String> + Send>(observer: impl FnOnce(&Informer) -> F) {
+        const PODS: Resource = Resource::namespaced("", "v1", "pods", "Pod");
+        let informer = Informer::new(Server::new([PODS]).client(1).api(&PODS), InformerOptions::default());
+        informer.index(Index::new("all", |_| vec![String::new()]));
+        let relist = |round: usize| {
+            let pod = |index| {
+                let mut pod = Object { kind: PODS.gvk(), fields: Map::new() };
+                pod.set_name(&format!("{round}-{index}"));
+                pod
+            };
+            informer.shared.apply(Change::Replaced((0..LIST_OBJECTS).map(pod).collect()));
+        };
+        relist(0);
+        let mut observe = observer(&informer);
+        std::thread::scope(|scope| {
+            let reader = scope.spawn(|| {
+                let mut seen = BTreeSet::new();
+                while seen.len() < 20 {
+                    let names = observe();
+                    let rounds: BTreeSet<_> =
+                        names.iter().map(|name| name.split('-').next().unwrap().to_owned()).collect();
+                    assert_eq!((names.len(), rounds.len()), (LIST_OBJECTS, 1), "saw parts of the lists {rounds:?}");
+                    seen.extend(rounds);
+                }
+            });
+            (1..).take_while(|_| !reader.is_finished()).for_each(relist);
+        });
+    }
+
+    #[tokio::test]
+    async fn lister_on_another_thread_sees_no_part_of_a_relist() {
+        assert_relists_are_atomic(|informer| {
+            let lister = informer.lister();
+            move || lister.indexed("all", "").iter().map(|pod| pod.name().to_owned()).collect()
+        });
+    }
+
+    #[tokio::test]
+    async fn reader_that_empties_its_queue_sees_no_part_of_a_relist() {
+        assert_relists_are_atomic(|informer| {
+            let (mut changes, mut names) = (informer.changes(None), BTreeSet::new());
+            move || {
+                for delta in waiting(&mut changes) {
+                    match delta {
+                        Delta::Deleted { last, .. } => names.remove(last.name()),
+                        delta => names.insert(delta.object().name().to_owned()),
+                    };
+                }
+                names.iter().cloned().collect()
+            }
+        });
+    }
+
+    fn waiting(changes: &mut Changes) -> Vec<Delta> {
+        std::iter::from_fn(|| changes.next().now_or_never().flatten()).collect()
+    }
+
+    #[tokio::test]
+    async fn every_change_hides_no_state_until_its_limit_and_joins_beyond() {
+        const PODS: Resource = Resource::namespaced("", "v1", "pods", "Pod");
+        let informer = Informer::new(Server::new([PODS]).client(1).api(&PODS), InformerOptions::default());
+        let pod = |name: &str, version: usize| {
+            let mut pod = Object { kind: PODS.gvk(), fields: Map::new() };
+            pod.set_name(name);
+            pod.set_resource_version(&version.to_string());
+            pod
+        };
+        let (mut every, mut joined) = (informer.every_change(), informer.changes(None));
+        informer.shared.apply(Change::Replaced(vec![pod("a", 1)]));
+        informer.shared.apply(Change::Event(Event::Added(pod("b", 2))));
+        informer.shared.apply(Change::Event(Event::Deleted(pod("b", 3))));
+        assert_eq!(waiting(&mut joined).len(), 1);
+        assert!(matches!(every.next().await, Some(Delta::Added(pod)) if pod.name() == "a"));
+        assert!(!*every.synced().borrow());
+        assert!(matches!(every.next().await, Some(Delta::Added(pod)) if pod.name() == "b"));
+        assert!(*every.synced().borrow());
+        assert!(matches!(waiting(&mut every)[..], [Delta::Deleted { is_final: true, .. }]));
+
+        let last = 2 * UNJOINED_MAX;
+        (2..=last).for_each(|version| informer.shared.apply(Change::Event(Event::Modified(pod("a", version)))));
+        let told: Vec<usize> =
+            waiting(&mut every).iter().map(|delta| delta.object().resource_version().parse().unwrap()).collect();
+        assert_eq!(told, (2..UNJOINED_MAX + 2).chain([last]).collect::<Vec<_>>());
+    }
 
     #[tokio::test]
     async fn relist_replaces_an_object_whose_resource_version_was_reused() {

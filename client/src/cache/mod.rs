@@ -7,7 +7,7 @@
 //!
 //! An [`Informer`] keeps the objects of one resource as the server has them, [`Lister`]s read them, and each reader of
 //! [`Changes`] is told of differences at its own speed. Nobody waits for a slow reader, and no queue grows beyond the number of
-//! objects. The promises stand on the types.
+//! objects by more than a constant. The promises stand on the types.
 
 mod delta_fifo;
 mod indexer;

@@ -151,7 +151,7 @@ impl<Key: Clone + Hash + Ord + Display + Send + Sync + 'static> Controller<Key> 
                 cache.informer.synced().await;
             }
             for (informer, handler) in handlers {
-                let changes = informer.changes(None);
+                let changes = informer.every_change();
                 let mut synced = changes.synced();
                 processor.add(changes, handler);
                 // The channel closes if the handler panics, which `join` reports below.

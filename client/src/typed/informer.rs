@@ -48,6 +48,11 @@ impl<K: ResourceKind> Informer<K> {
     pub fn changes(&self, resync: Option<Duration>) -> Changes<K> {
         Changes(self.0.changes(resync), PhantomData)
     }
+
+    /// The stream for a reader that also uses the lister; see [`cache::Informer::every_change`].
+    pub fn every_change(&self) -> Changes<K> {
+        Changes(self.0.every_change(), PhantomData)
+    }
 }
 
 /// One reader's stream of changes.
