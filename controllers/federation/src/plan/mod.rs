@@ -1,4 +1,8 @@
 //! The federation's decisions, as functions of their inputs. No I/O, and no clock.
+//!
+//! In a move, a policy's other objects leave a member after its workloads, and a Service also waits for any other workload of its
+//! namespace that is leaving. A workload is an object with a pod template, or a custom resource outside the Gateway and
+//! Multi-Cluster Services APIs.
 
 pub(crate) mod budget;
 #[cfg(test)]

@@ -3,6 +3,9 @@
 //! Versions grow, and that of a Service includes its IPAddress's. So one number for each address separates the Services that are
 //! closed from the one that has it now. A node withdraws the address with that number when it sees a Service closed, and whenever
 //! another node claims it for an earlier one. That node then neither holds nor takes the address, unless an apiserver confirms its Service.
+//!
+//! Only the first four in rank withdraw an address. A node among them that hears the withdrawal also closes the address to its own
+//! pods, if it has read the API since its start. A confirmation outweighs withdrawals for 10 s.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

@@ -2,6 +2,10 @@
 //!
 //! A copy has the original's keys and objects, and higher resource versions. But a restore deletes the EndpointSlice
 //! `default/kubernetes`, and the apiserver creates it again, so its UID differs.
+//!
+//! A node that sees the UID change also accepts the previous one. So a node that reaches no apiserver counts as another cluster's
+//! for nodes that joined after the change, and for all after a second change. An agent without a record knows no UID until it has
+//! read the API. Meanwhile it obeys any cluster's withdrawal, and ignores requests for its addresses for the first 60 s.
 
 /// Hashes of that slice's UIDs, where 0 stands for none. An older cluster sorts before a younger one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,6 +2,9 @@
 //!
 //! The private key is generated with the interface and stored only in the kernel, so it outlives the agent but not a reboot.
 //! Source of the numbers: `linux/wireguard.h`.
+//!
+//! Other nodes read the public key from the annotation `fairlead.io/wireguard-public-key`. If two Nodes have the same key, the
+//! newer one gets it.
 
 use std::collections::BTreeMap;
 use std::io;
