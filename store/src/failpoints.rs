@@ -27,6 +27,7 @@ pub const NAMES: &[&str] = &[
     "beforeMoveVictims",
     "beforeProgressIfSync",
     "beforeRangeStreamChunk",
+    "beforeReadRequestBody",
     "beforeSendWatchResponse",
     "beforeStartDBTxn",
     "beforeSyncWatchers",

@@ -26,12 +26,8 @@ pub(crate) fn http2(frames: &[u8]) {
 
 fn read_all(mut reader: impl AsyncRead + Unpin) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    loop {
-        // The reader is pending only when it yields.
-        if let Some(result) = reader.read_to_end(&mut bytes).now_or_never() {
-            return result.map(|_| bytes);
-        }
-    }
+    reader.read_to_end(&mut bytes).now_or_never().expect("a slice is always ready")?;
+    Ok(bytes)
 }
 
 /// Each payload byte of the complete DATA frames, with its stream.

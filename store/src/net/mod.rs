@@ -22,6 +22,7 @@ mod host_whitelist;
 mod listener;
 mod metrics;
 mod ping_limit;
+mod read_ahead;
 mod repaired;
 mod resets;
 mod serve;

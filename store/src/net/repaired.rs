@@ -1,10 +1,12 @@
 //! The stream below the HTTP library, for what that library has no setting for.
 //!
 //! Incoming header blocks pass through `authority`, and runs of small DATA frames through `small_frames`. Everything else is copied
-//! once. Outgoing frames are shown to `resets`. A client that does not finish the HTTP/2 preface times out.
+//! once. Incoming DATA frames are shown to `read_ahead`, and outgoing frames to `resets`. A client that does not finish the HTTP/2
+//! preface times out.
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -15,15 +17,13 @@ use tokio::time::Sleep;
 use tokio_util::io::poll_read_buf;
 
 use super::authority::Filter;
-use super::frame::{HEADER_BYTES as FRAME_HEADER_BYTES, HEADERS, Header, PREFACE};
+use super::frame::{DATA, HEADER_BYTES as FRAME_HEADER_BYTES, HEADERS, Header, PREFACE};
+use super::read_ahead::ReadAhead;
 use super::resets::Resets;
 use super::{Remote, small_frames};
 
 /// Bytes read from the socket at once.
 const READ_BYTES: usize = 16 * 1024;
-
-/// Small DATA frames passed on before the streams' tasks get a turn to take them.
-const SMALL_FRAMES_PER_TURN: usize = 512;
 
 /// The server's side of a connection.
 pub(super) struct Repaired<S> {
@@ -34,8 +34,8 @@ pub(super) struct Repaired<S> {
     output: BytesMut,
     /// Runs until the first frame is complete, or the connection is known to be HTTP/1.
     opening: Option<Pin<Box<Sleep>>>,
-    /// Small DATA frames passed on since the last yield.
-    small_frames: usize,
+    /// Nothing is passed on while it is full.
+    read_ahead: Option<Arc<ReadAhead>>,
     authorities: Filter,
     remote: Remote,
     /// Once the connection is known to be HTTP/2.
@@ -60,7 +60,7 @@ impl<S> Repaired<S> {
             input: BytesMut::new(),
             output: BytesMut::new(),
             opening: None,
-            small_frames: 0,
+            read_ahead: None,
             authorities: Filter::default(),
             remote,
             resets: None,
@@ -75,6 +75,11 @@ impl<S> Repaired<S> {
     /// Fails reads unless the client starts HTTP/1 or completes its first HTTP/2 frame within `limit`.
     pub(super) fn opening_within(self, limit: Duration) -> Self {
         Self { opening: Some(Box::pin(tokio::time::sleep(limit))), ..self }
+    }
+
+    /// Yields whenever `read_ahead` is full. Whoever polls the connection must make room.
+    pub(super) fn bounded_by(self, read_ahead: Arc<ReadAhead>) -> Self {
+        Self { read_ahead: Some(read_ahead), ..self }
     }
 
     /// Moves what can be moved to `buf`. Whether anything was.
@@ -101,9 +106,12 @@ impl<S> Repaired<S> {
                 },
                 State::FrameHeader => {
                     let Some(header) = Header::parse(&self.input) else { break };
-                    if small_frames::is_small(header) {
-                        self.small_frames += 1;
-                        if let Some(merged) = small_frames::merge(&mut self.input) {
+                    if header.kind == DATA {
+                        let merged = small_frames::merge(&mut self.input);
+                        if let Some(read_ahead) = &self.read_ahead {
+                            read_ahead.count(merged.as_ref().map_or(header.length, BytesMut::len));
+                        }
+                        if let Some(merged) = merged {
                             self.output = merged;
                             continue;
                         }
@@ -147,8 +155,7 @@ fn starts_with_preface(input: &[u8]) -> Option<bool> {
 impl<S: AsyncRead + Unpin> AsyncRead for Repaired<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        if this.small_frames >= SMALL_FRAMES_PER_TURN {
-            this.small_frames = 0;
+        if this.read_ahead.as_ref().is_some_and(|read_ahead| read_ahead.is_full()) {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
@@ -214,7 +221,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
-    use crate::net::frame::{CONTINUATION, DATA, END_HEADERS, PADDED, PRIORITY, encode};
+    use crate::net::frame::{CONTINUATION, END_HEADERS, PADDED, PRIORITY, encode};
 
     async fn assert_becomes(sent: &[u8], expected: &[u8]) {
         for step in [1, 7, 100_000] {

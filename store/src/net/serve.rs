@@ -14,13 +14,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::body::Body;
 use axum::response::Response;
 use fairlead_http::server::{self, Server};
 use fairlead_proto::gather::Gather;
 use fairlead_task::SpawnBoxed as _;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use http::Request;
+use http::{Request, Version};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioTimer;
 use tokio::net::TcpStream;
@@ -34,6 +35,7 @@ use crate::config::{ClientPolicy, Config, Limits};
 use super::connection::{Connection, Remote, Stream};
 use super::listener::{Bound, BoundSocket, Speaks};
 use super::ping_limit::PingLimit;
+use super::read_ahead::ReadAhead;
 use super::repaired::Repaired;
 use super::{Listener, Metrics, handshake_error, held, host_whitelist, resets, tls};
 
@@ -349,6 +351,7 @@ async fn serve_http(shared: &Arc<Shared>, stream: Stream, connection: Connection
     };
     let remote = connection.remote;
     let whitelist = if connection.is_tls { &[] } else { extras.policy.host_whitelist.as_slice() };
+    let read_ahead = &Arc::new(ReadAhead::default());
     let service = server::Handler::boxed(move |mut request: Request<Incoming>| {
         if let Some(rejection) = host_whitelist::rejection(whitelist, &request) {
             return std::future::ready(Ok(rejection)).boxed();
@@ -361,6 +364,10 @@ async fn serve_http(shared: &Arc<Shared>, stream: Stream, connection: Connection
         request.extensions_mut().insert(connection.clone());
         if let Some(tcp) = &tcp {
             request.extensions_mut().insert(tcp.clone());
+        }
+        let mut request = request.map(Body::new);
+        if request.version() == Version::HTTP_2 {
+            request = request.map(|body| read_ahead.wrap(body));
         }
         router.clone().call(request).boxed()
     });
@@ -379,14 +386,20 @@ async fn serve_http(shared: &Arc<Shared>, stream: Stream, connection: Connection
         None => Some(bytes::BytesMut::new()),
     };
     let Some(input) = input else { return };
-    let stream = Box::new(Repaired::new(stream, remote).after(input).opening_within(opening_max));
-    let mut serving = shared.http.serve(stream, service);
-    let ended = tokio::select! {
-        biased;
-        ended = &mut serving => ended,
-        () = shared.closed.cancelled() => serving.drain().await,
-    };
-    if let Err(error) = ended {
+    let stream = Repaired::new(stream, remote).after(input).opening_within(opening_max);
+    let mut serving = shared.http.serve(Box::new(stream.bounded_by(Arc::clone(read_ahead))), service);
+    let mut serving = std::pin::pin!(async move {
+        tokio::select! {
+            biased;
+            ended = &mut serving => ended,
+            () = shared.closed.cancelled() => serving.drain().await,
+        }
+    });
+    let ended = std::future::poll_fn(|cx| {
+        read_ahead.make_room();
+        serving.as_mut().poll(cx)
+    });
+    if let Err(error) = ended.await {
         resets::ended(remote, &*error);
     }
 }

@@ -9,13 +9,13 @@ use bytes::{Buf, BytesMut};
 use super::frame::{DATA, HEADER_BYTES, Header};
 
 /// h2 counts DATA frames with a shorter payload against the connection.
-const SMALL_BYTES: usize = 256;
+pub(super) const SMALL_BYTES: usize = 256;
 
 /// Payload of a merged frame: the size that every endpoint accepts (RFC 9113 §4.2).
 const MERGED_BYTES_MAX: usize = 16_384;
 
 /// Whether the frame is a small DATA frame that is not empty, padded or the last of its stream.
-pub(super) fn is_small(header: Header) -> bool {
+fn is_small(header: Header) -> bool {
     header.kind == DATA && header.flags == 0 && (1..SMALL_BYTES).contains(&header.length)
 }
 

@@ -23,7 +23,6 @@ use tower::{Layer, Service};
 use super::Context;
 use super::authorize::{self, Gate};
 use super::body::{Answered, Asked, code_in};
-use super::read_ahead::ReadAhead;
 use super::status::{DEADLINE_EXCEEDED, INVALID_CLIENT_API_VERSION, NO_LEADER, NOT_SUPPORTED_FOR_LEARNER};
 use super::{deadline, gzip, joining, spliced};
 use crate::metrics::{Method, MethodMetrics, Shape};
@@ -151,7 +150,7 @@ impl CallLayer {
     fn serve_now<S>(
         &self,
         inner: &mut S,
-        mut request: Request<Body>,
+        request: Request<Body>,
         remote: Option<Remote>,
         deadline: Option<Instant>,
     ) -> BoxFuture<'static, Result<Response<Body>, Infallible>>
@@ -175,9 +174,6 @@ impl CallLayer {
         }
         let gate = Gate::of(ctx, authorize::rule(method.method.service, method.method.name), &request);
         let receive_bytes_max = ctx.limits.receive_bytes_max();
-        if method.method.shape == Shape::BidiStream && remote.is_some() {
-            request = request.map(|body| Body::new(ReadAhead::new(body)));
-        }
         let mut asked = request.map(|body| Body::new(Asked::new(body, call.counters.clone(), receive_bytes_max)));
         if gzip::take_encoding(asked.headers_mut()) {
             asked = asked.map(|body| Body::new(gzip::Decompressed::new(body, receive_bytes_max)));

@@ -1,4 +1,4 @@
-//! The services: etcd's gRPC API on top of `raft`, `mvcc`, `watch` and `lease`.
+//! The services: etcd's gRPC API on top of `raft`, `mvcc`, `watch` and `lease`. tonic is named only here and in `proto`.
 //!
 //! A call is checked (`validate`), admitted (`kv`: quota, alarms), proposed or read, and answered with a header
 //! (`header`) or a status (`status`). What holds for every call (metrics, size limits, the caller's metadata) is in `layer`.
@@ -29,7 +29,6 @@ mod observe;
 mod phases;
 mod queue;
 mod range_stream;
-mod read_ahead;
 mod server;
 mod snapshot_stream;
 mod spliced;

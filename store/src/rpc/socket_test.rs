@@ -1,5 +1,7 @@
 //! Bursts of requests on client streams over a socket, with one DATA frame for each request, as Go's gRPC sends them.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fairlead_proto::etcd::etcdserverpb as pb;
@@ -56,6 +58,12 @@ async fn read_frame(socket: &mut BufReader<TcpStream>) -> (u8, Vec<u8>) {
 /// Opens a stream to `path` for each of `streams` and sends `REQUESTS` copies of `request` on each, interleaved, before it
 /// lets the server send any response. Returns when as many responses have been sent.
 async fn burst(ctx: &Context, path: &str, streams: &[u32], request: &impl Message) {
+    burst_then(ctx, path, streams, request, CancellationToken::new()).await;
+}
+
+/// Like [`burst`], and cancels `received` once the server's connection has read all requests, or has failed.
+async fn burst_then(ctx: &Context, path: &str, streams: &[u32], request: &impl Message, received: CancellationToken) {
+    let received = received.drop_guard();
     let listener = Listener::bind("--listen-client-urls", &[Url::localhost(0)], false).unwrap();
     let mut socket = BufReader::new(TcpStream::connect(listener.tcp_addresses()[0]).await.unwrap());
     let metrics = net::Metrics::new(&prometheus::Registry::new()).unwrap();
@@ -74,6 +82,7 @@ async fn burst(ctx: &Context, path: &str, streams: &[u32], request: &impl Messag
         bytes.extend(frame(PING, 0, 0, &[0; 8]));
         socket.write_all(&bytes).await.unwrap();
         while read_frame(&mut socket).await.0 != PING {}
+        drop(received);
 
         let open = [stream_window(1 << 30), frame(WINDOW_UPDATE, 0, 0, &(1_u32 << 30).to_be_bytes())].concat();
         socket.write_all(&open).await.unwrap();
@@ -101,4 +110,25 @@ async fn interleaved_bursts_on_two_watch_streams_are_answered() {
     let create = pb::WatchCreateRequest { key: "k".into(), start_revision: -1, ..Default::default() };
     let request = pb::WatchRequest { request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)) };
     burst(&context().0, WATCH, &[1, 3], &request).await;
+}
+
+#[test]
+fn interleaved_bursts_are_answered_although_the_tasks_that_read_them_do_not_run() {
+    const THREAD: &str = "delayed-reader";
+    let (received, was_reached) = (CancellationToken::new(), Arc::new(AtomicBool::new(false)));
+    let (until, reached) = (received.clone(), Arc::clone(&was_reached));
+    let delay = move || {
+        // Other tests of this process pass the failpoint too.
+        if std::thread::current().name() == Some(THREAD) {
+            reached.store(true, Ordering::SeqCst);
+            tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(until.cancelled()));
+        }
+    };
+    fail::cfg_callback("beforeReadRequestBody", delay).unwrap();
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.worker_threads(4).thread_name(THREAD).enable_all().build().unwrap().block_on(async {
+        burst_then(&context().0, KEEP_ALIVE, &[1, 3], &pb::LeaseKeepAliveRequest { id: 7 }, received).await;
+    });
+    fail::remove("beforeReadRequestBody");
+    assert!(was_reached.load(Ordering::SeqCst));
 }
