@@ -5,27 +5,31 @@
 //! up a later term, so the leader's messages are noted before they reach it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::{Instant as _, ServerState};
+use openraft::metrics::RaftServerMetrics;
+use openraft::type_config::alias::WatchReceiverOf;
+use openraft::{Instant as _, RaftMetrics, ServerState};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Leadership;
 use crate::raft::base::consensus::MemberId;
-use crate::raft::base::types::Vote;
+use crate::raft::base::types::{TypeConfig, Vote};
 use crate::raft::peers::messages::Term;
+
+/// The bit of [`Heard::last`] that is set while nobody is believed to lead: the next message wakes the follower of leadership.
+const SILENT: u64 = 1;
 
 /// When the leader was last heard.
 pub(crate) struct Heard {
     start: Instant,
-    /// Milliseconds since `start`; 0 never.
-    at: AtomicU64,
-    /// Set while nobody is believed to lead: the next message wakes the follower of leadership.
-    silent: AtomicBool,
+    /// Twice the milliseconds since `start`, 0 for never, and [`SILENT`]. They are one word, so that no message can come between
+    /// a check of the time and a change of the bit.
+    last: AtomicU64,
     news: Notify,
     /// The highest term in a leader's message, and that leader.
     newest: watch::Sender<(u64, u64)>,
@@ -33,17 +37,29 @@ pub(crate) struct Heard {
 
 impl Heard {
     pub(crate) fn new() -> Self {
-        let (at, news, newest) = Default::default();
-        Self { start: Instant::now(), at, silent: AtomicBool::new(true), news, newest }
+        let (news, newest) = Default::default();
+        Self { start: Instant::now(), last: AtomicU64::new(SILENT), news, newest }
     }
 
     /// A message of a leader has come.
     pub(crate) fn now(&self) {
-        let since = self.start.elapsed().as_millis();
-        self.at.store(u64::try_from(since).unwrap_or(u64::MAX).max(1), Ordering::Release);
-        if self.silent.swap(false, Ordering::AcqRel) {
+        let now = u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX).max(1) << 1;
+        let before = self.last.fetch_update(Ordering::AcqRel, Ordering::Acquire, |last| Some(now.max(last & !SILENT)));
+        if before.is_ok_and(|before| before & SILENT != 0) {
             self.news.notify_one();
         }
+    }
+
+    /// Returns the result of `believe`. If that has no leader, any message from the start of this call on is news.
+    fn judge(&self, believe: impl FnOnce() -> Belief) -> Belief {
+        let before = self.last.load(Ordering::Acquire);
+        let belief = believe();
+        if belief.leader.is_some() {
+            self.last.fetch_and(!SILENT, Ordering::AcqRel);
+        } else if self.last.compare_exchange(before, before | SILENT, Ordering::AcqRel, Ordering::Acquire).is_err() {
+            self.news.notify_one();
+        }
+        belief
     }
 
     /// Whether a leader has been heard since the start.
@@ -61,7 +77,7 @@ impl Heard {
     }
 
     fn at(&self) -> Option<Instant> {
-        let at = self.at.load(Ordering::Acquire);
+        let at = self.last.load(Ordering::Acquire) >> 1;
         (at > 0).then(|| self.start + Duration::from_millis(at))
     }
 }
@@ -218,8 +234,8 @@ pub(crate) async fn follow(leadership: Arc<Leadership>, followed: Followed, shut
     let mut metrics = leadership.replica.raft.metrics();
     let mut seen = None;
     loop {
-        let belief = believe(&leadership);
-        leadership.heard.silent.store(belief.leader.is_none(), Ordering::Release);
+        catch_up(&mut metrics, &changes).await;
+        let belief = leadership.heard.judge(|| believe(&leadership));
         let believed = belief.leader.map(MemberId);
         if leader.send_if_modified(|known| std::mem::replace(known, believed) != believed) {
             leadership.note_leader(believed, belief.term);
@@ -252,9 +268,84 @@ pub(crate) async fn follow(leadership: Arc<Leadership>, followed: Followed, shut
     }
 }
 
+/// Waits until `metrics` has the role that `server` has, or openraft has ended.
+///
+/// openraft publishes the two one after the other, `server` first. Whoever wakes for `server` and reads `metrics` at once may get
+/// the former role, and is not woken again.
+async fn catch_up(
+    metrics: &mut WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
+    server: &WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+) {
+    while is_behind(metrics, server) && metrics.changed().await.is_ok() {}
+}
+
+fn is_behind(
+    metrics: &WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
+    server: &WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+) -> bool {
+    // `server` second, so that it is never the older one.
+    let metrics = metrics.borrow_watched();
+    let server = server.borrow_watched();
+    (metrics.state, metrics.current_leader, &metrics.vote, metrics.membership_config.log_id())
+        != (server.state, server.current_leader, &server.vote, server.membership_config.log_id())
+}
+
 async fn at(due: Option<Instant>) {
     match due {
         Some(due) => tokio::time::sleep_until(due).await,
         None => std::future::pending().await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures::FutureExt as _;
+    use openraft::async_runtime::watch::WatchSender as _;
+    use openraft::type_config::TypeConfigExt as _;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_message_is_news_if_it_comes_during_or_after_a_belief_in_no_leader() {
+        let heard = Heard::new();
+        let has_news = || heard.news.notified().now_or_never().is_some();
+        let belief = |leader| Belief { leader, term: 1, until: None };
+        heard.judge(|| belief(Some(1)));
+        heard.now();
+        assert!(!has_news(), "a known leader's message");
+
+        tokio::time::advance(Duration::from_secs(1)).await;
+        heard.judge(|| {
+            heard.now();
+            belief(None)
+        });
+        assert!(has_news(), "during");
+
+        heard.judge(|| belief(None));
+        assert!(!has_news());
+        heard.now();
+        assert!(has_news(), "after");
+    }
+
+    #[tokio::test]
+    async fn a_new_role_is_read_only_once_both_metrics_have_it() {
+        let old = RaftMetrics::<TypeConfig>::new_initial(1);
+        let new = RaftMetrics { state: ServerState::Leader, current_leader: Some(1), ..old.clone() };
+        let (_sender, server) = TypeConfig::watch_channel(RaftServerMetrics::<TypeConfig> {
+            id: 1,
+            vote: new.vote,
+            state: new.state,
+            current_leader: new.current_leader,
+            last_leader_contact: None,
+            membership_config: Arc::clone(&new.membership_config),
+            committed_membership_config: Arc::clone(&new.committed_membership_config),
+        });
+        let (sender, mut metrics) = TypeConfig::watch_channel(old);
+        let mut caught_up = pin!(catch_up(&mut metrics, &server));
+        assert!(caught_up.as_mut().now_or_never().is_none());
+        assert!(sender.send(new).is_ok());
+        assert!(caught_up.now_or_never().is_some());
     }
 }
