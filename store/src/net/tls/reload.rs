@@ -1,8 +1,8 @@
 //! Something built from files, built again when one of them has changed.
 //!
 //! A file counts as changed when its inode, length, modification or change time differs from what was seen *before* it
-//! was read, so a write in between is caught the next time. What fails to build is logged once and the last good value
-//! stays; it is tried again with the next change.
+//! was read. A build during which one changes is repeated, because it may mix old files with new ones. What fails to build is
+//! logged once and the last good value stays; it is tried again with the next change.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -12,6 +12,9 @@ use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
 use super::Error;
+
+/// Builds in a row while the files keep changing. The last one is then used until the next call.
+const BUILDS_MAX: usize = 4;
 
 /// What of a file tells that it changed; `None` for one that cannot be seen.
 type Stamp = Option<(u64, u64, i64, i64, i64, i64)>;
@@ -80,13 +83,27 @@ impl<T: Send + Sync + 'static> Reloading<T> {
         Arc::clone(&self.loaded.lock().unwrap_or_else(PoisonError::into_inner).value)
     }
 
+    /// Builds from files that had the stamps `seen`, and returns the stamps from before the build that counts.
+    fn build_unchanged(&self, mut seen: Vec<Stamp>) -> (Result<Built<T>, Error>, Vec<Stamp>) {
+        let mut built = (self.build)();
+        for _ in 1..BUILDS_MAX {
+            let after = stamps(&self.files);
+            if after == seen {
+                break;
+            }
+            (seen, built) = (after, (self.build)());
+        }
+        (built, seen)
+    }
+
     fn refreshed(&self) -> Arc<T> {
         let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
         let seen = stamps(&self.files);
         let now = SystemTime::now();
         let due = loaded.renew_at.is_some_and(|at| at <= now);
         if seen != loaded.stamps || due {
-            match (self.build)() {
+            let (built, seen) = self.build_unchanged(seen);
+            match built {
                 Ok(Built { value, renew_at }) => {
                     tracing::info!(files = ?self.files, "reloaded the TLS files");
                     *loaded = Loaded { value: Arc::new(value), renew_at, stamps: seen };
@@ -142,6 +159,25 @@ mod tests {
         assert_eq!(*reloading.current().await, 23);
         std::fs::remove_file(&path).unwrap();
         assert_eq!(*reloading.current().await, 23);
+    }
+
+    #[tokio::test]
+    async fn files_that_are_replaced_during_a_build_are_not_mixed() {
+        let folder = tempfile::tempdir().unwrap();
+        let paths = ["ca", "crl"].map(|name| folder.path().join(name));
+        let replace = |paths: &[PathBuf], text| paths.iter().for_each(|path| std::fs::write(path, text).unwrap());
+        replace(&paths, "1");
+        let files = paths.clone();
+        let build = move || {
+            let first = std::fs::read_to_string(&files[0]).unwrap();
+            if first == "22" {
+                replace(&files, "333");
+            }
+            Ok(Built { value: [first, std::fs::read_to_string(&files[1]).unwrap()], renew_at: None })
+        };
+        let reloading = Arc::new(Reloading::new(paths.to_vec(), build).unwrap());
+        replace(&paths, "22");
+        assert_eq!(*reloading.current().await, ["333", "333"]);
     }
 
     #[tokio::test]
