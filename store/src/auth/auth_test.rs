@@ -317,3 +317,33 @@ fn malformed_token_options_are_rejected() {
         assert!(settings.provider().err().unwrap().contains(reason), "{token}");
     }
 }
+
+#[test]
+fn a_valid_token_is_never_rejected_while_auth_is_disabled() {
+    let auth = Machine::enabled().auth;
+    let apply = |operation| {
+        let root = Identity { name: "root".into(), revision: auth.revision() };
+        auth.apply(Change::new(Some(root), operation), 1, &mut Batch::default()).unwrap();
+    };
+    for _ in 0..200 {
+        let secret = Secret::generate(&mut auth.rng());
+        let (token_digest, revision) = (secret.digest(), auth.revision());
+        apply(Operation::Login(Login { name: "alice".into(), token_digest, revision, issued: 0 }));
+        let headers = [(http::header::AUTHORIZATION, secret.into_token(1).parse().unwrap())];
+        let credentials = Credentials::of(&headers.into_iter().collect(), &http::Extensions::new());
+        let started = std::sync::Barrier::new(5);
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(|| {
+                    started.wait();
+                    for _ in 0..100 {
+                        assert_eq!(auth.access(&credentials).and_then(|access| access.read(b"a", b"")), Ok(()));
+                    }
+                });
+            }
+            started.wait();
+            apply(Operation::Disable(pb::AuthDisableRequest {}));
+        });
+        apply(Operation::Enable(pb::AuthEnableRequest {}));
+    }
+}

@@ -135,13 +135,17 @@ impl Auth {
         if !self.is_enabled() {
             return Ok(Access::UNRESTRICTED);
         }
-        // Read before the token: apply removes a token before it publishes the revision that invalidates it.
-        let state = self.state();
+        let (state, token_user) = {
+            // Under the state's lock, where apply removes tokens, so that both are from the same point of the log.
+            let state = self.0.state.read().expect("no holder panics");
+            let token = credentials.token().filter(|_| matches!(self.0.provider, Provider::Simple));
+            (Arc::clone(&state), token.and_then(|token| self.tokens().user(token)))
+        };
         let current = |name| Identity { name, revision: state.revision };
         let identity = match (credentials.token(), &self.0.provider) {
             _ if !state.enabled => None,
             (None, _) => credentials.common_name().filter(|_| self.0.common_name_is_user).map(current),
-            (Some(token), Provider::Simple) => Some(current(self.tokens().user(token).ok_or(Error::InvalidToken)?)),
+            (Some(_), Provider::Simple) => Some(current(token_user.ok_or(Error::InvalidToken)?)),
             (Some(token), Provider::Jwt(keys)) => Some(keys.verify(token).ok_or(Error::InvalidToken)?),
             (Some(_), Provider::None) => return Err(Error::InvalidToken),
         };

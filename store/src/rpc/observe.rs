@@ -15,6 +15,7 @@ use prost::Message;
 use tonic::Status;
 
 use super::{Context, queue};
+use crate::auth::Access;
 use crate::watch::{Filters, KeyRange, Output, Stream};
 
 /// One observer.
@@ -24,7 +25,7 @@ pub(super) struct Observing {
     /// A watch on the leader's key, while one is known.
     leader: Option<Stream>,
     ready: VecDeque<epb::LeaderResponse>,
-    /// Auth was off when the leader was last looked up.
+    /// The observer had not passed a check with auth on when the leader was last looked up.
     is_unchecked: bool,
 }
 
@@ -53,13 +54,18 @@ impl Observing {
     }
 
     fn is_authorized(&self) -> bool {
+        self.access().is_some()
+    }
+
+    /// The observer's access, if it may read the candidates.
+    fn access(&self) -> Option<Access> {
         let candidates = queue::first(&self.prefix);
-        self.ctx.access().and_then(|access| access.read(&candidates.key, &candidates.range_end)).is_ok()
+        self.ctx.access().ok().filter(|access| access.read(&candidates.key, &candidates.range_end).is_ok())
     }
 
     /// Finds the leader, or waits for one.
     async fn find(&mut self) -> Result<(), Status> {
-        self.is_unchecked = !self.ctx.extras().auth.is_enabled();
+        self.is_unchecked = !self.access().is_some_and(|access| access.is_enforced());
         let (revision, leader) = queue::read(&self.ctx, queue::first(&self.prefix)).await?;
         let found = match leader {
             Some(leader) => Some((revision, leader)),

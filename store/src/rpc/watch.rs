@@ -5,7 +5,7 @@
 //! hub ───────▶ watch::Stream: events, progress, compacted ──▶ headers, prev_kv, fragments ──▶ responses
 //! ```
 //! Promises: "created" comes before that watcher's events, nothing comes after "canceled"; a response's revision covers its
-//! events. The stream is driven by its client's reading: requests wait in `read_ahead` while responses are not taken,
+//! events. The stream is driven by its client's reading: requests wait in `net::read_ahead` while responses are not taken,
 //! so that what one client can make the member hold is that buffer and the hub's bound.
 //! Does not: match, order or queue events (the hub does). A client that half-closes goes on receiving, as with etcd.
 //! Source: etcd `server/etcdserver/api/v3rpc/watch.go`.
@@ -30,6 +30,7 @@ use super::Context;
 use super::fitness::TRY_ANOTHER_MEMBER;
 use super::leaderless::leaderless;
 use super::status::{NO_LEADER, STOPPED, WATCH_CANCELED};
+use crate::auth::Access;
 use crate::planted::{self, Bug};
 use crate::watch::{Filters, KeyRange, Output, Refused, Spec, Stream};
 
@@ -263,10 +264,10 @@ impl Session {
         if r.start_revision < 0 {
             return self.refused(Refused::NegativeStart.to_string());
         }
-        let unchecked = (!self.ctx.extras().auth.is_enabled()).then(|| (r.key.clone(), r.range_end.clone()));
-        if let Some(reason) = self.denial(&r.key, &r.range_end) {
-            return self.refused(reason);
-        }
+        let unchecked = match self.authorize(&r.key, &r.range_end) {
+            Ok(access) => (!access.is_enforced()).then(|| (r.key.clone(), r.range_end.clone())),
+            Err(reason) => return self.refused(reason),
+        };
         let Some(range) = KeyRange::from_wire(r.key, r.range_end) else { return self.refused(EMPTY_RANGE.to_owned()) };
         let drops = |kind: FilterType| r.filters.contains(&(kind as i32));
         let spec = Spec {
@@ -299,8 +300,14 @@ impl Session {
                 return true;
             }
         };
-        let Some((key, range_end)) = self.unchecked.remove(&watch_id) else { return true };
-        let Some(cancel_reason) = self.denial(&key, &range_end) else { return true };
+        let Some(range) = self.unchecked.remove(&watch_id) else { return true };
+        let cancel_reason = match self.authorize(&range.0, &range.1) {
+            Ok(access) => {
+                self.unchecked.extend((!access.is_enforced()).then_some((watch_id, range)));
+                return true;
+            }
+            Err(reason) => reason,
+        };
         self.watchers.cancel(watch_id);
         let header = Some(self.ctx.header(self.watchers.revision()));
         self.ready.push_back(pb::WatchResponse {
@@ -313,12 +320,16 @@ impl Session {
         false
     }
 
-    /// Why the client may not watch a range, in Go's rendering of a status, which etcd's client matches to renew its token.
-    fn denial(&self, key: &[u8], range_end: &[u8]) -> Option<String> {
+    /// The access that lets the client watch a range. A denial is in Go's rendering of a status, which etcd's client matches to
+    /// renew its token.
+    fn authorize(&self, key: &[u8], range_end: &[u8]) -> Result<Access, String> {
         // An empty key stands for the smallest one.
         let key = if key.is_empty() { b"\0" } else { key };
-        let status = Status::from(self.ctx.access().and_then(|access| access.read(key, range_end)).err()?);
-        Some(format!("rpc error: code = {:?} desc = {}", status.code(), status.message()))
+        let permitted = self.ctx.access().and_then(|access| access.read(key, range_end).map(|()| access));
+        permitted.map_err(|error| {
+            let status = Status::from(error);
+            format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
+        })
     }
 
     /// A watcher that was not made is told as created and canceled in one, and the stream goes on.
