@@ -1,6 +1,6 @@
 //! A request to a resource, with all that its verb needs; and who answers it.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::body::Body;
 use fairlead_api::gvk::{GroupResource, GroupVersion, GroupVersionKind};
@@ -45,6 +45,8 @@ pub(crate) struct Ask {
     pub(crate) parameters: Parameters,
     /// The connection, if the request asks to switch protocols.
     pub(crate) upgrade: Option<hyper::upgrade::OnUpgrade>,
+    /// The store that a custom resource was resolved with. The request keeps it, even if the CRD changes.
+    pub(crate) custom_store: OnceLock<Arc<Store>>,
 }
 
 /// What a path in a known group does not lead to; the words are the generic ones.
@@ -63,8 +65,7 @@ impl Ask {
     /// The resource that is asked for, if it is served, and if it is asked for where it is.
     fn definition(&self) -> Result<Arc<Definition>, Status> {
         let Info { resource, group, namespace, is_inside, name, is_named, subresource, .. } = &*self.info;
-        let tables = self.api.stores.resources().tables();
-        let found = tables.resource(&self.version(), resource).cloned().ok_or_else(Status::no_such_resource)?;
+        let (found, store) = self.api.stores.resolve(&self.version(), resource).ok_or_else(Status::no_such_resource)?;
         // Whoever may do all in a namespace was let through for what is in it, and that is never another namespace. In other groups
         // `namespaces` is a word like any other, and what follows it was still authorized as a namespace.
         let is_in_namespace = !namespace.is_empty() && (*is_inside || !group.is_empty());
@@ -80,7 +81,12 @@ impl Ask {
                 Err(Status::not_found(&found.resource.group_resource(), name))
             }
             true => Err(Status::no_such_resource()),
-            false => Ok(found),
+            false => {
+                if let Some(store) = store {
+                    self.custom_store.get_or_init(|| store);
+                }
+                Ok(found)
+            }
         }
     }
 
@@ -91,8 +97,11 @@ impl Ask {
     /// Whether the resource is defined, and was only not served here yet.
     async fn appears(&self) -> bool {
         let (version, resource) = (self.version(), &self.info.resource);
-        let is_unknown = self.api.stores.resources().tables().resource(&version, resource).is_none();
-        is_unknown && crd::appears(&self.api.stores, &version, resource).await
+        match self.api.stores.resources().tables().resource(&version, resource) {
+            // A custom resource may have been published since the first lookup.
+            Some(definition) => definition.ty.is_none(),
+            None => crd::appears(&self.api.stores, &version, resource).await,
+        }
     }
 
     /// What `pods` are, for those who mean them without saying it.
@@ -126,16 +135,15 @@ impl Ask {
 
     /// What whoever creates hears when the resource is about to be taken away.
     fn ending(&self, definition: &Definition) -> Option<Status> {
-        let is_create =
-            definition.ty.is_none() && self.info.verb.as_ref() == "create" && self.info.subresource.is_empty();
-        let store = is_create.then(|| self.api.stores.of(&definition.resource)).flatten()?;
+        let is_create = self.info.verb.as_ref() == "create" && self.info.subresource.is_empty();
+        let store = self.custom_store.get().filter(|_| is_create)?;
         let why = store.model().takes_new().err()?;
         Some(Status::forbidden(&definition.resource.group_resource(), "", why))
     }
 
     /// The store of a resource.
     pub(crate) fn store(&self, resource: &Resource) -> Result<Arc<Store>, Status> {
-        self.api.stores.of(resource).ok_or_else(not_allowed)
+        self.custom_store.get().cloned().or_else(|| self.api.stores.of(resource)).ok_or_else(not_allowed)
     }
 
     /// Where the request points; its kind is the resource's.

@@ -8,24 +8,21 @@ use fairlead_api::object::Object;
 use fairlead_api::status::{Reason, Status};
 use fairlead_crd::life::{self, Condition};
 
-use super::model::Resources;
 use super::{DEFINITIONS, resource_of};
 use crate::objects::{Change, Objects};
 use crate::registry::Stores;
 
 /// Deletes the objects of a definition, waits until they are gone, and lets go of it. Returns at once if somebody else has.
-pub(super) async fn end(stores: &Stores, definition: &Object, resources: Option<&Resources>) -> Result<(), Status> {
+pub(super) async fn end(stores: &Stores, definition: &Object, is_served: bool) -> Result<(), Status> {
     if !tell(stores, definition, life::IN_PROGRESS).await? {
         return Ok(());
     }
-    let last = match resources {
-        Some(resources) => {
-            // No version may be served.
-            stores.of(&resources.stored());
+    let last = match is_served {
+        true => {
             clear(stores, &resource_of(definition)).await?;
             life::COMPLETED
         }
-        None => life::NEVER,
+        false => life::NEVER,
     };
     tell(stores, definition, last).await?;
     let release = |object: &mut Object| {

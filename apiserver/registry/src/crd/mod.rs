@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! customresourcedefinitions ─▶ Definitions ─▶ status: names accepted, established
-//!                                  │     ╰──▶ Stores::define, Stores::forget
+//!                                  │     ╰──▶ Stores::publish, Stores::forget
 //!                                  ╰─ deleted ─▶ its objects go first, then the finalizer
 //! ```
 //! Promises: each apiserver on a store may run this; what one has done, the others find done.
@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::done::Done;
 use crate::objects::{Change, Objects};
-use crate::registry::Stores;
+use crate::registry::{Defined, Stores};
 use model::Resources;
 use webhook::Webhook;
 
@@ -261,7 +261,8 @@ impl Definitions {
         if is_ending {
             resources.end();
         }
-        self.stores.define(&resource, resources.served(), Arc::clone(&resources) as _);
+        let defined = Defined::new(Arc::clone(&resources) as _, resources.served(), Some(resources.stored()));
+        self.stores.publish(&resource, defined);
         known.serving = Some(Serving { object: Arc::clone(object), resources });
     }
 
@@ -271,12 +272,11 @@ impl Definitions {
         if !is_held || self.ending.contains_key(definition.uid()) {
             return;
         }
-        let serving = self.known.get(definition.name()).and_then(|known| known.serving.as_ref());
-        let resources = serving.map(|serving| Arc::clone(&serving.resources));
+        let is_served = self.known.get(definition.name()).is_some_and(|known| known.serving.is_some());
         let (stores, definition) = (Arc::clone(&self.stores), Arc::clone(definition));
         let uid = definition.uid().to_owned();
         let cleanup = self.endings.spawn_boxed(async move {
-            let result = ending::end(&stores, &definition, resources.as_deref()).await;
+            let result = ending::end(&stores, &definition, is_served).await;
             (definition.uid().to_owned(), result)
         });
         self.ending.insert(uid, cleanup);

@@ -12,6 +12,7 @@
 //! Source: apiserver `pkg/registry`.
 
 mod adjust;
+mod catalog;
 mod codec;
 #[doc(hidden)]
 pub mod conversions;
@@ -40,20 +41,21 @@ mod writing;
 
 pub use fairlead_apiserver_base::world;
 
-use std::collections::HashMap;
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
 use fairlead_api::gvk::{GroupResource, GroupVersion};
 use fairlead_api::object::Object;
 use fairlead_api::schema::resources::{Resource, Storage as Stored};
-use fairlead_api::schema::{Registry, Schema};
+use fairlead_api::schema::{Definition, Registry, Schema};
 use fairlead_api::status::Status;
 use fairlead_apiserver_base::recorder::Recorder;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use catalog::Catalog;
+pub(crate) use catalog::Defined;
 use codec::Codec;
 use model::{Builtin, Model};
 use recording::SharedRecorder;
@@ -143,14 +145,13 @@ pub struct Stores {
     views: Arc<Budget>,
     /// Bounds what is read from the store for single watchers, across all resources.
     backlogs: Arc<Backlogs>,
-    open: RwLock<HashMap<GroupResource, Open>>,
+    /// Held for writing while the custom resources of `resources` change.
+    catalog: RwLock<Catalog>,
     /// What gives Services their addresses and ports.
     allocation: Allocating,
     recorder: SharedRecorder,
     uncached: OnceLock<Uncached>,
-    /// Those of kinds that are defined at run time.
-    models: RwLock<HashMap<GroupResource, Arc<dyn Model>>>,
-    /// Tells that there is another one.
+    /// Signals that a custom resource was added or replaced.
     defined: watch::Sender<()>,
     shutdown: CancellationToken,
     feeds: TaskTracker,
@@ -171,11 +172,10 @@ impl Stores {
             config,
             world,
             backlogs: Arc::default(),
-            open: RwLock::default(),
+            catalog: RwLock::default(),
             allocation: Allocating::default(),
             recorder: SharedRecorder::default(),
             uncached: OnceLock::new(),
-            models: RwLock::default(),
             defined: watch::Sender::default(),
             shutdown: CancellationToken::new(),
             feeds: TaskTracker::new(),
@@ -225,17 +225,29 @@ impl Stores {
     /// Adds a resource that is defined at run time, in all versions that are served, or replaces it: its watchers end, and come
     /// back.
     pub fn define(&self, resource: &GroupResource, versions: Vec<Resource>, model: Arc<dyn Model>) {
-        self.models.write().unwrap_or_else(PoisonError::into_inner).insert(resource.clone(), model);
-        self.shut(resource);
-        let is_served = |version: &GroupVersion| versions.iter().any(|each| each.group_version == *version);
-        let tables = self.resources.tables();
-        for old in tables.iter().filter(|old| old.resource.group_resource() == *resource) {
-            if !is_served(&old.resource.group_version) {
+        let stored = versions.first().cloned();
+        self.publish(resource, Defined::new(model, versions, stored));
+    }
+
+    /// Like [`Stores::define`], also for a resource that is served in no version.
+    pub(crate) fn publish(&self, resource: &GroupResource, defined: Defined) {
+        let served = defined.served.clone();
+        let mut catalog = self.catalog_mut();
+        catalog.insert(resource, defined);
+        // The new versions come first, so that discovery, which reads without the lock, never misses the resource.
+        self.resources.define(served);
+        self.forget_unserved(&catalog, resource);
+        drop(catalog);
+        self.defined.send_replace(());
+    }
+
+    /// Removes the versions of a custom resource that the catalog does not serve.
+    fn forget_unserved(&self, catalog: &Catalog, resource: &GroupResource) {
+        for old in self.resources.tables().iter().filter(|old| old.resource.group_resource() == *resource) {
+            if !catalog.defined(resource).is_some_and(|defined| defined.serves(&old.resource)) {
                 self.resources.forget(&old.resource.group_version, &old.resource.name);
             }
         }
-        self.resources.define(versions);
-        self.defined.send_replace(());
     }
 
     /// Returns when a resource is served.
@@ -248,32 +260,31 @@ impl Stores {
 
     /// Takes away what was defined at run time.
     pub fn forget(&self, resource: &GroupResource) {
-        if self.models.write().unwrap_or_else(PoisonError::into_inner).remove(resource).is_none() {
-            return;
+        let mut catalog = self.catalog_mut();
+        if catalog.defined(resource).is_some() {
+            catalog.remove(resource);
+            self.forget_unserved(&catalog, resource);
         }
-        for old in self.resources.tables().iter().filter(|old| old.resource.group_resource() == *resource) {
-            self.resources.forget(&old.resource.group_version, &old.resource.name);
-        }
-        self.shut(resource);
     }
 
     /// The nature of what is defined at run time; `None` for built-in kinds.
     #[doc(hidden)]
     pub fn custom(&self, resource: &GroupResource) -> Option<Arc<dyn Model>> {
-        self.models.read().unwrap_or_else(PoisonError::into_inner).get(resource).cloned()
+        self.catalog().defined(resource).map(|defined| Arc::clone(&defined.model))
     }
 
-    fn shut(&self, resource: &GroupResource) {
-        let gone = self.open.write().unwrap_or_else(PoisonError::into_inner).remove(resource);
-        if let Some(gone) = gone {
-            gone.end.cancel();
-        }
+    fn catalog(&self) -> RwLockReadGuard<'_, Catalog> {
+        self.catalog.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn catalog_mut(&self) -> RwLockWriteGuard<'_, Catalog> {
+        self.catalog.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// All that are open, with what their caches hold, if they have any.
     #[doc(hidden)]
     pub fn all(&self) -> Vec<(GroupResource, Arc<Store>, Option<cacher::Stats>)> {
-        let open = self.open.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let open = self.catalog().open.clone();
         // What lies where another resource lies is that one's.
         let own = open.into_iter().filter(|(name, open)| name.group == open.store.kind().group);
         own.map(|(name, open)| (name, open.store, open.cacher.as_ref().map(Cacher::stats))).collect()
@@ -281,14 +292,13 @@ impl Stores {
 
     /// What the cache of a resource holds; `None` if it has none, or nobody has asked for it yet.
     pub fn stats(&self, resource: &GroupResource) -> Option<cacher::Stats> {
-        let open = self.open.read().unwrap_or_else(PoisonError::into_inner);
-        open.get(resource)?.cacher.as_ref().map(Cacher::stats)
+        self.catalog().open.get(resource)?.cacher.as_ref().map(Cacher::stats)
     }
 
     /// The caches that are open, by resource.
     pub fn caches(&self) -> Vec<(GroupResource, Cacher)> {
-        let open = self.open.read().unwrap_or_else(PoisonError::into_inner);
-        let caches = open.iter().filter_map(|(name, open)| Some((name.clone(), open.cacher.clone()?)));
+        let catalog = self.catalog();
+        let caches = catalog.open.iter().filter_map(|(name, open)| Some((name.clone(), open.cacher.clone()?)));
         let mut caches: Vec<_> = caches.collect();
         caches.sort_by(|(a, _), (b, _)| (&a.group, &a.resource).cmp(&(&b.group, &b.resource)));
         caches
@@ -300,28 +310,72 @@ impl Stores {
     }
 
     /// The store of a resource, opened if it is not; `None` when the resource is not stored.
+    /// For a custom resource it is the store of the CRD's current state, however old `resource` is, and `None` after its deletion.
     ///
     /// # Panics
     /// Outside a Tokio runtime.
     pub fn of(&self, resource: &Resource) -> Option<Arc<Store>> {
-        let stored = resource.storage.as_ref()?;
-        let name = resource.group_resource();
-        if let Some(open) = self.open.read().unwrap_or_else(PoisonError::into_inner).get(&name) {
+        resource.storage.as_ref()?;
+        self.named(&resource.group_resource(), Some(resource))
+    }
+
+    /// What a URL names. A custom resource comes with its store, and both are of the same state of the CRD.
+    ///
+    /// # Panics
+    /// Outside a Tokio runtime.
+    #[doc(hidden)]
+    pub fn resolve(&self, version: &GroupVersion, resource: &str) -> Option<(Arc<Definition>, Option<Arc<Store>>)> {
+        let find = || self.resources.tables().resource(version, resource).cloned();
+        let definition = find()?;
+        if definition.ty.is_some() {
+            return Some((definition, None));
+        }
+        let name = definition.resource.group_resource();
+        if let Some(open) = self.catalog().open.get(&name) {
+            return Some((find()?, Some(Arc::clone(&open.store))));
+        }
+        let mut catalog = self.catalog_mut();
+        let definition = find()?;
+        let store = self.open_in(&mut catalog, &name, None);
+        Some((definition, store))
+    }
+
+    /// The store of that name, opened if it is not. `builtin` describes a built-in resource, which need not be served.
+    fn named(&self, name: &GroupResource, builtin: Option<&Resource>) -> Option<Arc<Store>> {
+        let open = self.catalog().open.get(name).map(|open| Arc::clone(&open.store));
+        open.or_else(|| self.open_in(&mut self.catalog_mut(), name, builtin))
+    }
+
+    fn open_in(&self, catalog: &mut Catalog, name: &GroupResource, builtin: Option<&Resource>) -> Option<Arc<Store>> {
+        // Another request may have been faster.
+        if let Some(open) = catalog.open.get(name) {
             return Some(Arc::clone(&open.store));
         }
+        let (defined, tables) = (catalog.defined(name), self.resources.tables());
+        let served = || tables.iter().map(|each| &each.resource).find(|each| each.group_resource() == *name);
+        let resource = match defined {
+            Some(defined) => defined.stored.as_ref()?,
+            None => builtin.filter(|resource| Schema::builtin().kind(&resource.kind).is_some()).or_else(served)?,
+        };
+        let stored = resource.storage.as_ref()?;
         let collection = Collection::new(&self.config.root, &stored.prefix);
-        let mut all = self.open.write().unwrap_or_else(PoisonError::into_inner);
-        // Somebody else may have been faster, and a resource may lie where another one lies, as events do.
-        let there = all.get(&name).or_else(|| all.values().find(|open| open.collection == collection)).cloned();
-        let open = there.unwrap_or_else(|| self.open_store(resource, stored, collection));
-        all.insert(name, open.clone());
+        // A resource may be stored where another one is, as events are.
+        let shared = catalog.open.values().find(|open| open.collection == collection).cloned();
+        let open = shared.unwrap_or_else(|| self.open_store(resource, stored, collection, defined));
+        catalog.open.insert(name.clone(), open.clone());
         Some(open.store)
     }
 
-    fn open_store(&self, resource: &Resource, stored: &Stored, collection: Collection) -> Open {
+    fn open_store(
+        &self,
+        resource: &Resource,
+        stored: &Stored,
+        collection: Collection,
+        custom: Option<&Defined>,
+    ) -> Open {
         let kind = stored.version.kind(resource.kind.kind.clone());
-        let (model, ty): (Arc<dyn Model>, _) = match self.custom(&resource.group_resource()) {
-            Some(model) => (model, None),
+        let (model, ty): (Arc<dyn Model>, _) = match custom {
+            Some(defined) => (Arc::clone(&defined.model), None),
             None => {
                 let name = GroupResource { group: kind.group.clone(), resource: resource.name.clone().into() };
                 (Arc::new(Builtin::new(&name, &kind)), Schema::builtin().kind(&kind))
@@ -368,6 +422,7 @@ impl Stores {
             allocation: is_service.then(|| Arc::clone(&self.allocation)),
             recorder: Arc::clone(&self.recorder),
             followed: cacher.is_some().then(Default::default),
+            tenure: custom.map(|defined| defined.tenure(&collection, end.clone())),
         }));
         Open { store, collection, cacher, end }
     }

@@ -42,16 +42,7 @@ impl Stores {
         namespace: &str,
         name: &str,
     ) -> Result<(Arc<Store>, Place), Status> {
-        let open = self.open.read().unwrap_or_else(std::sync::PoisonError::into_inner).get(resource).cloned();
-        let store = match open {
-            Some(open) => Some(open.store),
-            None => {
-                let tables = self.resources.tables();
-                let definition = tables.iter().find(|each| each.resource.group_resource() == *resource);
-                definition.and_then(|definition| self.of(&definition.resource))
-            }
-        };
-        let store = store.ok_or_else(Status::no_such_resource)?;
+        let store = self.named(resource, None).ok_or_else(Status::no_such_resource)?;
         let (namespace, name) = (namespace.to_owned(), name.to_owned());
         let kind = store.kind().clone();
         let place = Place { resource: resource.clone(), version: kind.version.clone(), kind, namespace, name };

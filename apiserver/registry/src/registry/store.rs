@@ -14,6 +14,7 @@ use fairlead_api::status::Status;
 use fairlead_api::time::Instant;
 use fairlead_kinds::Strategy;
 
+use super::catalog::Tenure;
 use super::codec::Codec;
 use super::conversions;
 use super::errors::About;
@@ -56,6 +57,8 @@ pub(crate) struct Parts {
     pub(crate) recorder: SharedRecorder,
     /// `None` without a cache, which would keep the conversions.
     pub(crate) followed: Option<Followed>,
+    /// `None` for a built-in resource, whose store is never replaced.
+    pub(crate) tenure: Option<Tenure>,
 }
 
 /// One resource's objects.
@@ -136,7 +139,8 @@ impl Store {
 
     /// Where a write on these terms happens.
     pub(crate) fn writing<'w>(&'w self, place: &'w Place, terms: &'w Terms) -> Writing<'w> {
-        Writing { storage: &*self.0.storage, terms, recording: Recording::new(self, place, terms) }
+        let (storage, tenure) = (&*self.0.storage, self.0.tenure.as_ref());
+        Writing { storage, tenure, terms, recording: Recording::new(self, place, terms) }
     }
 
     pub(crate) fn about<'p>(&self, place: &'p Place, verb: &'static str) -> About<'p> {
@@ -190,7 +194,11 @@ impl Store {
     #[doc(hidden)]
     pub async fn watch(&self, place: &Place, options: WatchOptions) -> Result<Box<dyn Watch>, Status> {
         let about = About { name: "", ..self.about(place, "watch") };
-        self.0.storage.watch(options).await.map_err(|error| about.explain(error))
+        let watch = self.0.storage.watch(options).await.map_err(|error| about.explain(error))?;
+        match &self.0.tenure {
+            Some(tenure) => tenure.limit(watch).map_err(|error| about.explain(error)),
+            None => Ok(watch),
+        }
     }
 
     /// The store's revision now.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 
+use super::catalog::Tenure;
 use super::recording::Recording;
 use super::terms::Terms;
 use crate::storage::{
@@ -17,6 +18,7 @@ use crate::storage::{
 #[derive(Debug)]
 pub(crate) struct Writing<'w> {
     pub(crate) storage: &'w dyn Storage,
+    pub(crate) tenure: Option<&'w Tenure>,
     pub(crate) terms: &'w Terms,
     pub(crate) recording: Recording<'w>,
 }
@@ -47,6 +49,7 @@ impl Storage for Writing<'_> {
     }
 
     async fn swap(&self, key: &Key, expected: Option<Revision>, write: Write) -> Result<Swapped<Decoded>, Error> {
+        self.tenure.map_or(Ok(()), Tenure::check_write)?;
         if self.terms.dry_run {
             return self.pretend(key, expected).await;
         }

@@ -613,3 +613,19 @@ async fn several_watchers_of_one_object_resume_on_a_cache_that_has_just_started(
         assert_eq!(tokio::join!(resume(), resume()), (second, second));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_list_that_waits_for_a_cache_reads_the_store_as_soon_as_the_cache_stops() {
+    let store = Memory::default();
+    let lagging = Faulty::new(store.clone(), Fault::Lag(Duration::from_secs(2)));
+    let running = Running::over(&store, Arc::new(lagging), Config::default());
+    running.cacher.shared.loaded().await;
+    running.put("a", 1).await;
+    let stop = async {
+        sleep(Duration::from_millis(100)).await;
+        running.shutdown.cancel();
+    };
+    let begun = Instant::now();
+    let (list, ()) = tokio::join!(running.list(At::MostRecent), stop);
+    assert_eq!((list.unwrap().objects.len(), begun.elapsed()), (1, Duration::from_millis(100)));
+}

@@ -47,8 +47,15 @@ impl Cacher {
         if !self.is_ready() {
             return Ok(false);
         }
-        if self.shared.freshness().within(requested, self.shared.config().fresh_within).await {
-            return Ok(true);
+        tokio::select! {
+            biased;
+            is_reached = self.shared.freshness().within(requested, self.shared.config().fresh_within) => {
+                if is_reached {
+                    return Ok(true);
+                }
+            }
+            // A cache that has stopped, as for a change of its CRD, advances no further.
+            () = self.shared.ready().stopped() => {}
         }
         let current = self.shared.direct().revision().await?;
         if current < requested { Err(Error::TooLargeRevision { requested, current }) } else { Ok(false) }
