@@ -76,14 +76,19 @@ impl Keys {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).keys.clone()
     }
 
-    /// Newer ones than the caller has seen; `None` when it is too soon to ask.
-    pub(super) async fn refreshed(&self) -> Result<Option<Arc<Vec<PublicKey>>>, Refused> {
+    /// Newer ones than `seen`, which another request may have fetched meanwhile; `None` when it is too soon to ask.
+    pub(super) async fn refreshed(
+        &self,
+        seen: Option<&Arc<Vec<PublicKey>>>,
+    ) -> Result<Option<Arc<Vec<PublicKey>>>, Refused> {
         let asked = Instant::now();
         let _turn = self.fetching.acquire().await.map_err(Refused::because)?;
         {
             let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+            if state.keys.as_ref().map(Arc::as_ptr) != seen.map(Arc::as_ptr) {
+                return Ok(state.keys.clone());
+            }
             match state.tried {
-                Some(tried) if tried >= asked => return Ok(state.keys.clone()),
                 Some(tried) if asked < tried + REFRESH_MIN => return Ok(None),
                 _ => state.tried = Some(Instant::now()),
             }

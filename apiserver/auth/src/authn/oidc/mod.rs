@@ -124,14 +124,15 @@ impl Oidc {
 
     async fn proved(&self, token: &str) -> Result<Map<String, Value>, Refused> {
         let mut last = Refused::because("oidc: authenticator not initialized");
-        if let Some(keys) = self.keys.known() {
+        let known = self.keys.known();
+        if let Some(keys) = &known {
             match jwt::proved(token, keys.iter()) {
                 Ok(claims) => return Ok(claims),
                 Err(refused) => last = refused,
             }
         }
         // They may have changed since.
-        match self.keys.refreshed().await? {
+        match self.keys.refreshed(known.as_ref()).await? {
             None => Err(last),
             Some(keys) => jwt::proved(token, keys.iter()),
         }
@@ -219,6 +220,15 @@ mod tests {
         tokio::time::resume();
         assert!(oidc.know(&token(&second, &server.url), &us).await.is_ok());
         assert!(oidc.know(&token(&first, &server.url), &us).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_request_that_arrives_during_a_fetch_uses_the_fetched_keys() {
+        let key = key();
+        let server = issuer(Arc::new(Mutex::new(vec![key.public.clone()]))).await;
+        let (oidc, token) = (oidc(&server), token(&key, &server.url));
+        let (first, second) = tokio::join!(oidc.know(&token, &[]), oidc.know(&token, &[]));
+        assert!(matches!((&first, &second), (Ok(Some(_)), Ok(Some(_)))), "{first:?}, {second:?}");
     }
 
     #[tokio::test]
