@@ -153,7 +153,11 @@ impl Feed {
         loop {
             let update = tokio::select! {
                 biased;
-                () = self.reopened(&mut keys) => return,
+                () = changed(&mut keys) => match self.shared.cache().has_undecodable() {
+                    true => return,
+                    // The step starts again, since it may be looking up keys in the earlier configuration.
+                    false => continue,
+                },
                 update = self.step(&mut watch, &mut progress) => update,
                 () = self.shared.currency().reopen.notified() => {
                     tracing::warn!(collection = %self.shared.collection().prefix(), "the store's watch is silent although the store responds; opening another");
@@ -192,17 +196,6 @@ impl Feed {
         watch.omit_previous();
         watch.report_to(self.shared.currency().stream.clone());
         watch
-    }
-
-    /// Returns when other keys are in force and something is still closed.
-    async fn reopened(&self, keys: &mut Option<watch::Receiver<()>>) {
-        let Some(keys) = keys else { return std::future::pending().await };
-        loop {
-            keys.changed().await.expect("the codec holds whoever tells");
-            if self.shared.cache().has_undecodable() {
-                return;
-            }
-        }
     }
 
     /// Waits for what comes next, and asks for progress when it is due.
@@ -254,6 +247,14 @@ impl Feed {
         self.shared.counts().dispatched.add(changes.len());
         self.shared.dispatched(revision);
         self.shared.cache_mut().expire_history(Instant::now());
+    }
+}
+
+/// Returns when other keys are in force; never for a resource without encryption.
+async fn changed(keys: &mut Option<watch::Receiver<()>>) {
+    match keys {
+        Some(keys) => keys.changed().await.expect("the codec holds the sender"),
+        None => std::future::pending().await,
     }
 }
 

@@ -8,6 +8,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::super::encryption_test::{Sealed, file};
 use super::super::{AtHand, Encryption};
 use super::*;
+use crate::cacher::{self, Cacher};
 use crate::storage::backend::Range;
 use crate::storage::conformance::thing;
 use crate::storage::memory::Memory;
@@ -38,10 +39,17 @@ impl World {
     }
 
     fn apiserver(&self) -> Apiserver {
-        let endpoint = format!("unix://{}/kms.sock", self.folder.path().display());
-        let provider = format!("{{kms: {{apiVersion: v2, name: k, endpoint: '{endpoint}', timeout: 10s}}}}");
-        let encryption =
-            Arc::new(Encryption::read(file("things", &provider).as_bytes(), &metrics::Keys::default()).unwrap());
+        self.apiserver_at("kms.sock")
+    }
+
+    fn configuration(&self, socket: &str) -> String {
+        let endpoint = format!("unix://{}/{socket}", self.folder.path().display());
+        file("things", &format!("{{kms: {{apiVersion: v2, name: k, endpoint: '{endpoint}', timeout: 10s}}}}"))
+    }
+
+    fn apiserver_at(&self, socket: &str) -> Apiserver {
+        let encryption = Encryption::read(self.configuration(socket).as_bytes(), &metrics::Keys::default());
+        let encryption = Arc::new(encryption.unwrap());
         let seal = encryption.of(&GroupResource::of("", "things"));
         let backend = AtHand::new(Arc::new(self.memory.clone()), Arc::clone(&seal));
         let storage = Direct::new(Arc::new(backend), Arc::new(Sealed(seal)));
@@ -154,4 +162,39 @@ async fn whoever_writes_first_waits_until_there_is_a_key() {
     create(&apiserver.storage, &world.key, thing("ns", "a", "", 1), None).await.unwrap();
     end.cancel();
     following.await.unwrap();
+}
+
+#[tokio::test]
+async fn a_failed_decrypt_does_not_replace_the_seed_that_a_concurrent_one_has_got() {
+    let world = World::new().await;
+    let (one, other) = (world.apiserver(), world.apiserver());
+    one.service().look().await.unwrap();
+    create(&one.storage, &world.key, thing("ns", "a", "", 1), None).await.unwrap();
+    let (name, head) = other.service().lacks(&world.raw().await).unwrap();
+    assert!(other.service().look_up(name, head.clone()).await);
+    world.fake.set_broken(true);
+    assert!(!other.service().look_up(name, head).await);
+    assert_eq!(other.read(&world.key).await, Ok(()));
+}
+
+#[tokio::test]
+async fn a_cache_opens_an_event_whose_decrypt_was_in_flight_during_a_reload() {
+    let world = World::new().await;
+    let silent = tokio::net::UnixListener::bind(world.folder.path().join("silent.sock")).unwrap();
+    let (writer, reader) = (world.apiserver(), world.apiserver_at("silent.sock"));
+    let things = Collection::new("/registry", "things");
+    let (cacher, feed) = Cacher::over(reader.storage.clone(), things, cacher::Config::default());
+    fairlead_task::spawn(feed.run(CancellationToken::new()));
+    while !cacher.is_ready() {
+        tokio::task::yield_now().await;
+    }
+    writer.service().look().await.unwrap();
+    let created = create(&writer.storage, &world.key, thing("ns", "a", "", 1), None).await.unwrap();
+    let decrypting = silent.accept().await.unwrap();
+    reader.encryption.replace(world.configuration("kms.sock").as_bytes()).unwrap();
+    drop((decrypting, silent));
+    while cacher.stats().revision < created.revision {
+        tokio::task::yield_now().await;
+    }
+    assert!(cacher.get(&world.key, At::Any).await.unwrap().object.is_some());
 }

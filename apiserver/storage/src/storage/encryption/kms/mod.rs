@@ -59,7 +59,9 @@ pub(super) struct Service {
     prefix: Vec<u8>,
     plugin: Plugin,
     writing: watch::Sender<Option<Arc<Writing>>>,
-    opened: Expiring<Result<Arc<Source>, String>>,
+    opened: Expiring<Arc<Source>>,
+    /// Recent errors of Decrypt. They are kept apart, so that a late one never replaces a seed that another call has got.
+    failed: Expiring<String>,
     /// Seeds that could not be turned back.
     locked: Mutex<Vec<EncryptedObject>>,
     /// What is wrong with it; at first that nobody has asked.
@@ -101,6 +103,7 @@ impl Service {
             settings,
             writing: watch::Sender::default(),
             opened: Expiring::new(OPENED_MAX),
+            failed: Expiring::new(OPENED_MAX),
             locked: Mutex::default(),
             health: Mutex::new(Err("no status check has completed yet".to_owned())),
             around,
@@ -205,7 +208,7 @@ impl Service {
             return Err("the key IDs of the KMS provider's Status and Encrypt responses differ".to_owned());
         }
         let source = Arc::new(Source::Seed(seed.to_vec()));
-        self.opened.put(envelope::name(&head), Ok(Arc::clone(&source)), OPENED_FOR);
+        self.opened.put(envelope::name(&head), Arc::clone(&source), OPENED_FOR);
         tracing::info!(name = self.settings.name, "the KMS provider's key ID changed; encrypting with a new seed");
         Ok(Writing { source, id: seal_id(&self.prefix, &head), head, until })
     }
@@ -254,8 +257,7 @@ impl Service {
             Ok(object) => object,
             Err(why) => return Some(Err(why)),
         };
-        let source = self.opened.get(&envelope::name(&object));
-        let source = source.unwrap_or_else(|| {
+        let source = self.looked_up(&envelope::name(&object)).unwrap_or_else(|| {
             Err("the object's data encryption key has not been decrypted by the KMS provider".to_owned())
         });
         let opened = source.and_then(|source| {
@@ -270,7 +272,12 @@ impl Service {
         let object = self.read(stored)?.ok()?;
         let name = envelope::name(&object);
         let head = EncryptedObject { encrypted_data: Bytes::new(), ..object };
-        self.opened.get(&name).is_none().then_some((name, head))
+        self.looked_up(&name).is_none().then_some((name, head))
+    }
+
+    /// A decrypted seed, or the recent error of Decrypt.
+    fn looked_up(&self, name: &Key) -> Option<Result<Arc<Source>, String>> {
+        self.opened.get(name).map(Ok).or_else(|| self.failed.get(name).map(Err))
     }
 
     /// Has a seed turned back; says whether that went well.
@@ -298,7 +305,10 @@ impl Service {
                 locked.push(head);
             }
         }
-        self.opened.put(name, source.map(Arc::new), if is_good { OPENED_FOR } else { SPARED_FOR });
+        match source {
+            Ok(source) => self.opened.put(name, Arc::new(source), OPENED_FOR),
+            Err(error) => self.failed.put(name, error, SPARED_FOR),
+        }
         is_good
     }
 
