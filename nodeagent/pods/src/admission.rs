@@ -16,6 +16,8 @@ use crate::shared::{Shared, Slot, Stage, Verdict, lock};
 const CRITICAL_PRIORITY: i64 = 2_000_000_000;
 const NODE_READ_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// After this time a worker that waits for earlier pods looks at its own pod again, which may have been deleted.
+const EARLIER_PODS_WAIT: Duration = Duration::from_secs(1);
 const SAFE_SYSCTLS: [&str; 12] = [
     "kernel.shm_rmid_forced",
     "net.ipv4.ip_local_port_range",
@@ -37,7 +39,7 @@ pub(crate) type Rejection = (&'static str, String);
 pub(crate) enum Decision {
     Admitted,
     Rejected(Rejection),
-    /// The Node cannot be read at the moment.
+    /// The Node cannot be read at the moment, or an earlier pod may need the same share.
     Undecided,
 }
 
@@ -226,10 +228,32 @@ pub(crate) fn check_resize(shared: &Shared, old: &Pod, new: &Pod) -> Result<(), 
     result
 }
 
+/// Waits until a pod cannot take the share of one that arrived earlier and is undecided. Workers run in any order.
+async fn wait_for_earlier_pods(shared: &Shared, slot: &Slot, pod: &Pod) {
+    let mut others = shared.slots();
+    others.retain(|other| match other.stage() {
+        Stage::New => other.arrival < slot.arrival && !other.is_removed(),
+        stage => stage == Stage::Admitted && !other.is_removed(),
+    });
+    if others.iter().any(|other| other.stage() == Stage::New)
+        && shared.node().is_none_or(|node| fits(pod, &others, &node).is_err())
+    {
+        for other in others {
+            other.reached(Stage::Admitted).await;
+        }
+    }
+}
+
 /// Admits a pod, which from then on holds its share of the node, or says why not.
 pub(crate) async fn admit(shared: &Shared, slot: &Slot, pod: &Pod) -> Decision {
     if let Err(rejection) = check_locally(shared, pod, slot.is_static) {
         return Decision::Rejected(rejection);
+    }
+    // A critical pod would preempt the earlier ones anyway.
+    if !is_critical(pod, slot.is_static)
+        && tokio::time::timeout(EARLIER_PODS_WAIT, wait_for_earlier_pods(shared, slot, pod)).await.is_err()
+    {
+        return Decision::Undecided;
     }
     let _turn = shared.admitting.lock().await;
     let cached = shared.node();

@@ -32,6 +32,7 @@ struct Dispatcher<'a> {
     listing: watch::Receiver<Option<Listing>>,
     mirrors_due: &'a Notify,
     workers: JoinSet<Arc<Slot>>,
+    arrivals: u64,
 }
 
 /// Runs for ever; dropping it stops the workers.
@@ -49,6 +50,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, listing: watch::Receiver<Option<Li
         listing,
         mirrors_due: &mirrors_due,
         workers: JoinSet::new(),
+        arrivals: 0,
     };
     let api = async {
         if !shared.settings.standalone {
@@ -64,7 +66,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, listing: watch::Receiver<Option<Li
 
 impl Dispatcher<'_> {
     async fn run(mut self, informer: &Informer<Pod>) {
-        let mut changes = informer.changes(None);
+        let mut changes = informer.every_change();
         let mut has_swept_directories = self.shared.settings.fake;
         loop {
             tokio::select! {
@@ -182,10 +184,12 @@ impl Dispatcher<'_> {
     fn spawn(&mut self, pod: Cached<Pod>, is_static: bool, is_removed: bool) {
         let has_started = pod.status().start_time().is_some() && !pod.is_finished();
         let trigger = Trigger::new(pod.resource_version()).filter(|_| !has_started || pod.is_terminating());
+        self.arrivals += 1;
         let slot = Arc::new(Slot {
             cause: Cause::new("node agent", trigger.into()),
             uid: pod.uid().into(),
             is_static,
+            arrival: self.arrivals,
             allocated: resize::as_reported(&pod).into(),
             claims: Default::default(),
             desired: watch::Sender::new(Desired { pod, mirror: None, is_removed, eviction: None }),

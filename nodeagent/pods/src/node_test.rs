@@ -63,6 +63,23 @@ async fn pods_that_do_not_fit_are_rejected() {
     );
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_younger_pod_does_not_take_the_share_of_one_whose_worker_is_late() {
+    let mut node = TestNode::fake();
+    node.stop().await;
+    node.run("old", &requesting("1500m")).await;
+    // Its worker backs off, so the next ones reach admission first.
+    node.runtime.set_available(false);
+    node.start();
+    node.cluster.advance(7).await;
+    node.runtime.set_available(true);
+    node.run("small", &requesting("100m")).await;
+    node.run("young", &requesting("1500m")).await;
+    assert_eq!(["old", "small"].map(|name| node.outcome(name)), ["Pending", "Running"]);
+    node.cluster.advance(10).await;
+    assert_eq!(["old", "young"].map(|name| node.outcome(name)), ["Running", "Failed OutOfcpu"]);
+}
+
 /// Rule 6.
 #[tokio::test(start_paused = true)]
 async fn a_stale_node_rejects_no_pod() {

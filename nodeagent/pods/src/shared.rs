@@ -110,6 +110,8 @@ pub(crate) struct View {
 pub(crate) struct Slot {
     pub(crate) uid: String,
     pub(crate) is_static: bool,
+    /// Rises with each new slot. It is the order in which pods get their share of the node.
+    pub(crate) arrival: u64,
     pub(crate) desired: watch::Sender<Desired>,
     pub(crate) view: watch::Sender<View>,
     /// The runtime's state or a probe's result may have changed.
