@@ -100,6 +100,11 @@ impl Backend {
         self.endpoints.read().unwrap_or_else(PoisonError::into_inner)
     }
 
+    #[cfg(test)]
+    pub(crate) fn is_locked(&self) -> bool {
+        self.endpoints.try_write().is_err()
+    }
+
     /// Whether the port has `appProtocol: kubernetes.io/h2c`.
     pub(crate) fn is_http2(&self) -> bool {
         self.endpoints().is_http2

@@ -117,6 +117,11 @@ impl Lease {
 }
 
 impl State {
+    /// As a method of the locked state, it always takes the backend's lock after the pool's.
+    fn choose(&self, backend: &Backend, tried: &[SocketAddr]) -> Option<SocketAddr> {
+        backend.choose(tried, |it| !self.unreachable.contains_key(it))
+    }
+
     fn take(&mut self, destination: Destination) -> Option<Link> {
         let idle = self.idle.get_mut(&destination)?;
         // One that is neither ready nor closed still sends the body of a request that got an early response.
@@ -233,7 +238,7 @@ impl Pool {
     ) -> Option<(Stream, OwnedSemaphorePermit)> {
         let (permit, mut tried) = (self.permit().ok()?, Vec::new());
         while tried.len() < ATTEMPTS_MAX {
-            let address = backend.choose(&tried, |it| !self.state().unreachable.contains_key(it))?;
+            let address = self.state().choose(backend, &tried)?;
             match self.dial(backend, address, transport, false).await {
                 Ok(stream) => return Some((stream, permit)),
                 Err(error) => self.avoid(address, &error),
@@ -289,9 +294,8 @@ impl Pool {
         for _ in 0..ATTEMPTS_MAX {
             let (address, pooled) = {
                 let mut state = self.state();
-                let is_healthy = |it: &SocketAddr| !state.unreachable.contains_key(it);
-                let preferred = preferred.filter(|it| !tried.contains(it) && is_healthy(it));
-                let Some(address) = preferred.or_else(|| backend.choose(&tried, is_healthy)) else {
+                let preferred = preferred.filter(|it| !tried.contains(it) && !state.unreachable.contains_key(it));
+                let Some(address) = preferred.or_else(|| state.choose(backend, &tried)) else {
                     return Err(if tried.is_empty() {
                         StatusCode::SERVICE_UNAVAILABLE
                     } else {
@@ -355,5 +359,29 @@ impl Pool {
             }
         }
         Err(StatusCode::BAD_GATEWAY)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn opening_a_connection_holds_no_lock_of_the_backend_while_it_waits_for_the_pool() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let backend = Backend::fixed(vec![listener.local_addr().unwrap()]);
+        let pool = Pool::new(Arc::new(Semaphore::new(1)));
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        std::thread::scope(|scope| {
+            let state = pool.state();
+            let opening = scope.spawn(|| runtime.block_on(pool.open(&backend, &Transport::default())).is_some());
+            while pool.permits.available_permits() > 0 {
+                std::thread::yield_now();
+            }
+            std::thread::sleep(Duration::from_millis(50));
+            assert!(!backend.is_locked());
+            drop(state);
+            assert!(opening.join().unwrap());
+        });
     }
 }
