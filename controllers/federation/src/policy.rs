@@ -98,6 +98,9 @@ pub(crate) struct Policy {
     /// `KIND/NAME`.
     #[serde(skip)]
     pub(crate) title: String,
+    /// The UID and the generation of the object that it was parsed from.
+    #[serde(skip)]
+    pub(crate) version: (String, i64),
     #[serde(skip)]
     pub(crate) created: i64,
     #[serde(skip)]
@@ -120,10 +123,15 @@ impl Policy {
         Policy {
             name: object.name().into(),
             title: format!("{}/{}", object.kind.kind, object.name()),
+            version: Policy::version_of(object),
             created: object.creation_timestamp().map_or(0, |time| time.seconds),
             is_override: object.kind.kind.ends_with("OverridePolicy"),
             ..crate::kinds::spec(object)
         }
+    }
+
+    pub(crate) fn version_of(object: &Object) -> (String, i64) {
+        (object.uid().into(), object.generation())
     }
 
     pub(crate) fn selects(&self, object: &Object) -> bool {

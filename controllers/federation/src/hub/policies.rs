@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_api::object::Object;
-use fairlead_client::cache::Key;
+use fairlead_client::cache::{Key, Lister};
 use fairlead_client::controller::{Next, Writer};
 use fairlead_client::events::Severity;
 use fairlead_client::rest::Resource;
@@ -28,6 +28,37 @@ const BY_BLAMED: Index<Placement> = Index::new("blamed", |placement| {
 /// By namespace, which is empty for cluster-scoped ones, and by `KIND/NAME`.
 pub(super) type Policies = BTreeMap<String, BTreeMap<String, (Resource, Arc<Policy>)>>;
 
+/// If the policy `key` differs from the cache, takes all of its kind and namespace from there. Returns the old and the new state of
+/// each one that has changed.
+///
+/// A relist reports its deletions first. Applied one by one, they would leave an object without the policy that has replaced its
+/// old one, and a worker would withdraw it from the members.
+fn refresh(policies: &mut Policies, resource: &Resource, cache: &Lister, key: &Key) -> Vec<Arc<Policy>> {
+    let (namespace, title) = (key.namespace(), |name: &str| format!("{}/{name}", resource.kind));
+    let known = policies.get(namespace).and_then(|within| within.get(&title(key.name())));
+    if known.map(|(_, policy)| policy.version.clone()) == cache.get(key).map(|object| Policy::version_of(&object)) {
+        return Vec::new();
+    }
+    let (within, mut changed) = (policies.entry(namespace.into()).or_default(), Vec::new());
+    let mut old: BTreeMap<_, _> = within.extract_if(.., |_, (of, _)| *of == *resource).collect();
+    for object in if namespace.is_empty() { cache.list() } else { cache.within(namespace) } {
+        let policy = match old.remove(&title(object.name())).map(|(_, policy)| policy) {
+            Some(same) if same.version == Policy::version_of(&object) => same,
+            earlier => {
+                let new = Arc::new(Policy::of(&object));
+                changed.extend(earlier.into_iter().chain([Arc::clone(&new)]));
+                new
+            }
+        };
+        within.insert(title(object.name()), (resource.clone(), policy));
+    }
+    changed.extend(old.into_values().map(|(_, policy)| policy));
+    if within.is_empty() {
+        policies.remove(namespace);
+    }
+    changed
+}
+
 impl Hub {
     pub(super) fn policies_of(&self, object: &Object) -> Vec<Arc<Policy>> {
         let policies = lock(&self.policies);
@@ -41,26 +72,14 @@ impl Hub {
     }
 
     pub(super) fn policy_changed<K: ResourceKind>(&self, delta: &Delta<K>) {
-        if !matches!(delta, Delta::Updated { old, new } if old.generation() == new.generation()) {
-            self.replace_policy(resource::<K>(), delta.object(), !matches!(delta, Delta::Deleted(_)));
-        }
-        self.queue
-            .add(Task::Policy(delta.object().namespace().into(), format!("{}/{}", K::KIND, delta.object().name())));
+        let (object, cache) = (delta.object(), self.context.untyped_informer(&resource::<K>()).lister());
+        let changed = refresh(&mut lock(&self.policies), &resource::<K>(), &cache, &delta.key());
+        changed.iter().for_each(|policy| self.enqueue_selected(object.namespace(), policy));
+        self.queue.add(Task::Policy(object.namespace().into(), format!("{}/{}", K::KIND, object.name())));
     }
 
-    fn replace_policy(&self, resource: Resource, object: &Object, exists: bool) {
-        let (new, namespace) = (Arc::new(Policy::of(object)), object.namespace());
-        let old = {
-            let mut policies = lock(&self.policies);
-            let within = policies.entry(namespace.into()).or_default();
-            let old = within.remove(&new.title);
-            within.extend(exists.then(|| (new.title.clone(), (resource, Arc::clone(&new)))));
-            if within.is_empty() {
-                policies.remove(namespace);
-            }
-            old
-        };
-        for resources in old.iter().flat_map(|(_, old)| &old.resources).chain(&new.resources) {
+    fn enqueue_selected(&self, namespace: &str, policy: &Policy) {
+        for resources in &policy.resources {
             let Some(source) = self.source(resources.group(), &resources.kind) else { continue };
             let objects = match &resources.name {
                 Some(name) => Vec::from_iter(source.informer.lister().get(&Key::new(namespace, name))),
@@ -148,5 +167,42 @@ impl Hub {
             }
         }
         Ok(Next::Done)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_client::cache::{Informer, InformerOptions};
+    use fairlead_client::fake::Server;
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
+    use crate::kinds::{PlacementPolicy, named};
+
+    #[tokio::test(start_paused = true)]
+    async fn policy_that_was_replaced_during_a_lost_watch_gives_way_in_one_step() {
+        let (kind, mut policies) = (resource::<PlacementPolicy>(), Policies::new());
+        let server = Server::new([kind.clone()]);
+        let create = |name| drop(server.put(Object::clone(&named::<PlacementPolicy>("x", name))));
+        ["kept", "old"].into_iter().for_each(create);
+        let informer = Informer::new(server.client(1).api(&kind), InformerOptions::default());
+        let (running, mut changes) = (informer.clone(), informer.every_change());
+        let _task = fairlead_task::spawn(async move { running.run(CancellationToken::new()).await });
+        let mut handle_next = async || {
+            let key = Key::of(changes.next().await.unwrap().object());
+            let changed = refresh(&mut policies, &kind, &informer.lister(), &key);
+            let names = |all: Vec<&Arc<Policy>>| Vec::from_iter(all.iter().map(|it| it.name.as_str())).join(" ");
+            [names(changed.iter().collect()), names(policies["x"].values().map(|(_, it)| it).collect())]
+        };
+        assert_eq!(handle_next().await, ["kept old", "kept old"]);
+        assert_eq!(handle_next().await, ["", "kept old"]);
+
+        server.set_reachable(false);
+        create("new");
+        server.delete(&kind, &Key::new("x", "old"));
+        server.compact();
+        server.set_reachable(true);
+        assert_eq!(handle_next().await, ["new old", "kept new"]);
+        assert_eq!(handle_next().await, ["", "kept new"]);
     }
 }
