@@ -98,7 +98,7 @@ impl Monitors {
             fairlead_task::spawn(async move { running.run(stop).await });
             informer
         };
-        let (mut changes, quotas, queue) = (informer.changes(None), self.quotas.clone(), self.queue.clone());
+        let (mut changes, quotas, queue) = (informer.every_change(), self.quotas.clone(), self.queue.clone());
         let name = name.to_owned();
         fairlead_task::spawn(stop.clone().run_until_cancelled_owned(async move {
             while let Some(delta) = changes.next().await {
@@ -124,9 +124,7 @@ impl Monitors {
     pub(super) async fn prune(&self) {
         loop {
             tokio::time::sleep(FOUND_FOR).await;
-            let quotas = self.quotas.list();
-            let needed: HashSet<&str> = quotas.iter().flat_map(|quota| plan::resources(quota)).collect();
-            self.running().retain(|name, _| needed.contains(name.as_str()));
+            self.stop_unneeded();
             // The core group does not change.
             if !self.running().keys().any(|name| name.contains('.')) {
                 continue;
@@ -136,6 +134,14 @@ impl Monitors {
                 Err(error) => tracing::warn!(error = chain(&error), "cannot discover the resources that quotas limit"),
             }
         }
+    }
+
+    fn stop_unneeded(&self) {
+        // The quotas are read under the lock, or a worker could take an informer for a newer quota just before it is stopped.
+        let mut running = self.running();
+        let quotas = self.quotas.list();
+        let needed: HashSet<&str> = quotas.iter().flat_map(|quota| plan::resources(quota)).collect();
+        running.retain(|name, _| needed.contains(name.as_str()));
     }
 
     fn stop_unserved(&self, discovery: &Discovery) {
@@ -150,5 +156,33 @@ impl Monitors {
                 self.queue.add(Task { quota: Key::of(quota), may_lower: true });
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use fairlead_harness::{Cluster, parse};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    #[allow(clippy::await_holding_lock, reason = "the lock holds the pruning thread back")]
+    async fn pruning_keeps_the_informer_of_a_quota_that_appears_meanwhile() {
+        let cluster = Cluster::new();
+        let context = Context::new(cluster.client(), tokio_util::sync::CancellationToken::new());
+        let mut controller = context.controller::<Task>("quota", "quota").unwrap();
+        let monitors = Arc::new(Monitors::new(context.clone(), controller.lister(), controller.queue().clone()));
+        monitors.informer(usage::PODS).await.unwrap().unwrap();
+
+        let (running, shared) = (monitors.running(), Arc::clone(&monitors));
+        let pruning = std::thread::spawn(move || shared.stop_unneeded());
+        std::thread::sleep(Duration::from_millis(100));
+        cluster.create(parse::<ResourceQuota>("{metadata: {name: q}, spec: {hard: {pods: 1}}}"));
+        cluster.advance(1).await;
+        drop(running);
+        pruning.join().unwrap();
+        assert!(monitors.running().contains_key(usage::PODS));
     }
 }
