@@ -92,12 +92,19 @@ pub(crate) fn record_deletion(root: &Path, name: &str, count_max: usize) -> io::
 
 /// Any user of a container may write to the directory; its parent keeps the node's users out.
 fn create(path: &Path) -> io::Result<()> {
+    static CREATING: Mutex<()> = Mutex::new(());
     let Some(parent) = path.parent().filter(|_| !path.exists()) else { return Ok(()) };
+    // Two pods may start at once. The second rename would fail, or replace the empty directory that the first pod mounts.
+    let creating = CREATING.lock().unwrap_or_else(PoisonError::into_inner);
+    if path.exists() {
+        return Ok(());
+    }
     DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
     let staged = path.with_extension("new");
     DirBuilder::new().recursive(true).create(&staged)?;
     fs::set_permissions(&staged, Permissions::from_mode(0o777))?;
     fs::rename(&staged, path)?;
+    drop(creating);
     fs::File::open(parent)?.sync_all()
 }
 
@@ -273,4 +280,27 @@ async fn reconcile(root: &Path, directory: Option<&Path>, client: &Client, recor
     let patched = Api::<Node>::new(client).patch(node.name(), &patch).await;
     patched.inspect_err(|error| tracing::debug!(error = chain(error), "cannot report local volumes")).is_ok()
         && is_settled
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt as _;
+    use std::sync::Barrier;
+
+    use super::*;
+
+    #[test]
+    fn pods_that_start_at_once_get_the_same_directory() {
+        let (directory, start) = (tempfile::tempdir().unwrap(), Barrier::new(4));
+        for round in 0..100 {
+            let path = directory.path().join(format!("pvc-{round}"));
+            let first_use = || {
+                start.wait();
+                create(&path).and_then(|()| fs::metadata(&path)).unwrap().ino()
+            };
+            let inodes =
+                std::thread::scope(|scope| [(); 4].map(|()| scope.spawn(first_use)).map(|it| it.join().unwrap()));
+            assert_eq!(inodes, [inodes[0]; 4]);
+        }
+    }
 }
