@@ -91,7 +91,7 @@ struct Shared {
 struct Running {
     neighbor: Neighbor,
     incoming: mpsc::Sender<TcpStream>,
-    _task: AbortOnDropHandle<()>,
+    task: AbortOnDropHandle<()>,
 }
 
 /// A speaker whose port is bound.
@@ -126,13 +126,18 @@ impl Speaker {
                         return;
                     }
                     let wanted = neighbors.borrow_and_update().clone();
-                    running.retain(|address, running| wanted.get(address) == Some(&running.neighbor));
+                    let outdated = running.extract_if(.., |address, running| wanted.get(address) != Some(&running.neighbor));
+                    for (_, Running { task, .. }) in Vec::from_iter(outdated) {
+                        // On another thread it would go on until its next await, and could change its successor's routes.
+                        task.abort();
+                        drop(task.await);
+                    }
                     shared.rib.send_modify(|rib| rib.set_neighbors(&wanted));
                     for (address, neighbor) in wanted {
                         running.entry(address).or_insert_with(|| {
                             let (incoming, accepted) = mpsc::channel(1);
                             let task = fairlead_task::spawn(peer::run(Arc::clone(&shared), address, neighbor, accepted));
-                            Running { neighbor, incoming, _task: AbortOnDropHandle::new(task) }
+                            Running { neighbor, incoming, task: AbortOnDropHandle::new(task) }
                         });
                     }
                 }
