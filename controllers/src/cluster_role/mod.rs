@@ -37,7 +37,7 @@ pub async fn run(context: Context) -> Result<(), Error> {
     let mut handlers = Processor::default();
     let (changed, all) = (queue.clone(), roles.clone());
     // Any role may be a part of any other.
-    handlers.add(informer.changes(None), move |_| {
+    handlers.add(informer.every_change(), move |_| {
         all.list().iter().filter(|role| is_aggregated(role)).for_each(|role| changed.add(Key::of(role)));
     });
     let reconciler = Aggregator { client: context.client(MANAGER)?, roles };

@@ -37,7 +37,7 @@ pub async fn run(context: Context) -> Result<(), Error> {
     let namespaces = context.informer(&NAMESPACES);
     let mut handlers = Processor::default();
     let ending = queue.clone();
-    handlers.add(namespaces.changes(None), move |delta| {
+    handlers.add(namespaces.every_change(), move |delta| {
         let namespace = delta.object();
         if namespace.deletion_timestamp().is_some() {
             ending.add_after(Key::of(namespace), GRACE);

@@ -50,7 +50,7 @@ pub async fn run(context: Context) -> Result<(), Error> {
     }
     let (policies, changed) = (informer.lister(), queue.clone());
     let mut handlers = Processor::default();
-    handlers.add(informer.changes(None), move |delta| changed.add(Key::of(delta.object())));
+    handlers.add(informer.every_change(), move |delta| changed.add(Key::of(delta.object())));
     let client = context.client("validatingadmissionpolicy-status-controller")?;
     work(NAME, (handlers, queue), 5, Checker { client, policies, check }, context.shutdown.clone()).await
 }

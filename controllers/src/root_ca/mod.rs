@@ -40,9 +40,9 @@ pub async fn run(context: Context) -> Result<(), Error> {
     }
     let mut handlers = Processor::default();
     let changed = queue.clone();
-    handlers.add(namespaces.changes(None), move |delta| changed.add(Key::new("", delta.object().name())));
+    handlers.add(namespaces.every_change(), move |delta| changed.add(Key::new("", delta.object().name())));
     let changed = queue.clone();
-    handlers.add(config_maps.changes(None), move |delta| changed.add(Key::new("", delta.object().namespace())));
+    handlers.add(config_maps.every_change(), move |delta| changed.add(Key::new("", delta.object().namespace())));
     let reconciler = Publisher {
         client: context.client("root-ca-cert-publisher")?,
         ca,

@@ -31,9 +31,9 @@ pub async fn run(context: Context) -> Result<(), Error> {
     }
     let mut handlers = Processor::default();
     let changed = queue.clone();
-    handlers.add(namespaces.changes(None), move |delta| changed.add(Key::new("", delta.object().name())));
+    handlers.add(namespaces.every_change(), move |delta| changed.add(Key::new("", delta.object().name())));
     let gone = queue.clone();
-    handlers.add(accounts.changes(None), move |delta| {
+    handlers.add(accounts.every_change(), move |delta| {
         if let Delta::Deleted { last, .. } = delta
             && last.name() == DEFAULT
         {

@@ -59,9 +59,9 @@ pub async fn run(context: Context) -> Result<(), Error> {
     }
     let mut handlers = Processor::default();
     let changed = queue.clone();
-    handlers.add(secrets.changes(None), move |delta| changed.add(Key::of(delta.object())));
+    handlers.add(secrets.every_change(), move |delta| changed.add(Key::of(delta.object())));
     let (changed, of_account) = (queue.clone(), secrets.lister());
-    handlers.add(accounts.changes(None), move |delta| {
+    handlers.add(accounts.every_change(), move |delta| {
         let account = Key::of(delta.object()).to_string();
         of_account.indexed(BY_ACCOUNT, &account).iter().for_each(|secret| changed.add(Key::of(secret)));
     });

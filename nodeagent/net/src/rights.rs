@@ -274,7 +274,7 @@ pub async fn prepare_cluster(admin: Client) {
         .into_iter()
         .chain(roles.iter().map(Informer::untyped));
     let mut changes: Vec<_> =
-        required.clone().chain(optional).chain(policies).map(|informer| informer.changes(None)).collect();
+        required.clone().chain(optional).chain(policies).map(|informer| informer.every_change()).collect();
     futures::future::join_all(required.map(cache::Informer::synced)).await;
     futures::future::join_all(optional.iter().map(synced_or_absent)).await;
     if optional[0].is_synced() {

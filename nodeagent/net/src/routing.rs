@@ -81,7 +81,7 @@ impl Routing<'_> {
         let fields = format!("metadata.name={}", fairlead_services::ROUTES_CONFIG_MAP);
         let routes = context.partial_informer::<ConfigMap>("kube-system", Selection { fields, ..Selection::default() });
         let (nodes, cluster) = (context.informer::<Node>(), self.settings.cluster_cidr);
-        let (mut changes, mut route_changes, mut members) = (nodes.changes(None), routes.changes(None), Vec::new());
+        let (mut changes, mut route_changes, mut members) = (nodes.every_change(), routes.every_change(), Vec::new());
         nodes.synced().await;
         drop(tokio::time::timeout(REMOTE_WITHIN, routes.synced()).await);
         loop {

@@ -47,7 +47,7 @@ impl Agent {
             self.context.partial_informer::<Pod>("", Selection { labels: AT_MOST_ONE.into(), ..Selection::default() });
         let (queue, lister, api) =
             (&queue("federation_fence", &self.metrics), &pods.lister(), &Api::new(&self.client().with_own_rate()));
-        let (mut changes, mut link) = (pods.changes(None), self.link.subscribe());
+        let (mut changes, mut link) = (pods.every_change(), self.link.subscribe());
         let enqueue = async {
             loop {
                 tokio::select! {

@@ -151,7 +151,7 @@ impl Agent {
             let shared = informer.clone();
             let task = fairlead_task::spawn(async move {
                 let (mut handlers, changed) = (Processor::default(), queue.clone());
-                handlers.add(informer.changes(None), move |delta| {
+                handlers.add(informer.every_change(), move |delta| {
                     changed.add(
                         ObjectId::new(&group, &kind, delta.object().namespace(), delta.object().name()).record_name(),
                     );

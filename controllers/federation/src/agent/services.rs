@@ -141,7 +141,7 @@ impl Agent {
             sources.push((services.untyped().clone(), service_key));
             sources.push((networks.untyped().clone(), |_| Some(ROUTES.into())));
             let (queue, services) = (queue.clone(), services.lister());
-            handlers.add(namespaces.untyped().changes(None), move |delta| {
+            handlers.add(namespaces.untyped().every_change(), move |delta| {
                 let within =
                     services.list().into_iter().filter(|it| it.name().split('.').next() == Some(delta.object().name()));
                 within.filter_map(|it| service_key(&it)).for_each(|key| queue.add(key));
@@ -151,7 +151,7 @@ impl Agent {
         for (informer, key_of) in sources {
             informer.synced().await;
             let queue = queue.clone();
-            handlers.add(informer.changes(None), move |delta| {
+            handlers.add(informer.every_change(), move |delta| {
                 key_of(delta.object()).into_iter().for_each(|key| queue.add(key))
             });
         }

@@ -114,7 +114,7 @@ impl Hub {
         let (running, queue, stop) = (informer.clone(), self.queue.clone(), self.context.shutdown().clone());
         let task = fairlead_task::spawn(async move {
             let mut handlers = fairlead_client::cache::Processor::default();
-            handlers.add(running.changes(None), move |delta| queue.add(Task::Object(ObjectId::of(delta.object()))));
+            handlers.add(running.every_change(), move |delta| queue.add(Task::Object(ObjectId::of(delta.object()))));
             running.run(stop).await;
         });
         let source = Arc::new(Source { served, informer, _task: AbortOnDropHandle::new(task) });

@@ -27,7 +27,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Waits until `holds` is true of the destinations.
 async fn until(informer: &Informer, holds: fn(&[Destination]) -> bool) {
-    let mut changes = informer.changes(None);
+    let mut changes = informer.every_change();
     while !holds(&destination::list(informer)) && changes.next().await.is_some() {}
 }
 

@@ -78,7 +78,7 @@ fn secret_names(informer: &Informer) -> BTreeSet<String> {
 }
 
 pub(super) async fn maintain(admin: &Client, informer: &Informer) {
-    let (mut changes, mut granted, mut granted_at) = (informer.changes(None), None, Instant::now());
+    let (mut changes, mut granted, mut granted_at) = (informer.every_change(), None, Instant::now());
     informer.synced().await;
     loop {
         let names = secret_names(informer);

@@ -31,7 +31,7 @@ use shipper::Shipper;
 #[fairlead_task::compiled_once]
 pub async fn ship(archive: Arc<Archive>, client: Client) {
     let informer = destination::informer(&client).await;
-    let (mut changes, mut shippers) = (informer.changes(None), HashMap::<(String, i64), AbortOnDropHandle<_>>::new());
+    let (mut changes, mut shippers) = (informer.every_change(), HashMap::<(String, i64), AbortOnDropHandle<_>>::new());
     let reconcile = async {
         informer.synced().await;
         loop {

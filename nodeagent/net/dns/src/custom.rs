@@ -21,7 +21,7 @@ const NAMESPACE: &str = "kube-system";
 pub(crate) async fn follow(context: &Context, resolver: &Resolver) {
     let selection = Selection { fields: format!("metadata.name={CONFIG_MAP}"), ..Selection::default() };
     let informer = context.partial_informer::<ConfigMap>(NAMESPACE, selection);
-    let (mut changes, mut valid) = (informer.changes(None), BTreeMap::<String, Snippet>::new());
+    let (mut changes, mut valid) = (informer.every_change(), BTreeMap::<String, Snippet>::new());
     let recorder = context.recorder("dns", context.client());
     while changes.next().await.is_some() {
         let mut earlier = std::mem::take(&mut valid);

@@ -151,7 +151,7 @@ async fn follow_upstreams(file: PathBuf, own: Vec<SocketAddr>, resolver: Arc<Res
 async fn follow(context: &Context, domain: &str, resolver: &Resolver, mut changes: watch::Receiver<Unreachable>) {
     let (services, slices) = (context.informer::<Service>(), context.informer::<EndpointSlice>());
     futures::join!(services.synced(), slices.synced());
-    let (mut service_changes, mut slice_changes) = (services.changes(None), slices.changes(None));
+    let (mut service_changes, mut slice_changes) = (services.every_change(), slices.every_change());
     let (services, slices) = (services.lister(), slices.lister());
     let mut unreachable = changes.borrow_and_update().clone();
     let update = |key: &Key, unreachable: &Unreachable| {

@@ -122,7 +122,7 @@ pub async fn run_avoiding(
 
 pub(crate) async fn notify_of(informers: Vec<Informer>, changed: &Notify) {
     let follow = |informer: &Informer| {
-        let mut changes = informer.changes(None);
+        let mut changes = informer.every_change();
         async move {
             while changes.next().await.is_some() {
                 changed.notify_one();
@@ -144,9 +144,9 @@ async fn follow_unreachable(mut unreachable: watch::Receiver<Unreachable>, backe
 
 /// Keeps endpoints current, and reports the changes of Services and Nodes that matter to routes or status.
 async fn follow_backends(context: &Context, backends: &Backends, changed: &Notify) {
-    let mut services = context.informer::<Service>().changes(None);
-    let mut slices = context.informer::<EndpointSlice>().changes(None);
-    let mut nodes = context.informer::<Node>().changes(None);
+    let mut services = context.informer::<Service>().every_change();
+    let mut slices = context.informer::<EndpointSlice>().every_change();
+    let mut nodes = context.informer::<Node>().every_change();
     loop {
         let matters = tokio::select! {
             Some(delta) = services.next() => backends.refresh(&delta.key()) || delta.states().any(|it| it.spec().type_() == "LoadBalancer"),

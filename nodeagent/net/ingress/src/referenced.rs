@@ -128,7 +128,7 @@ fn watch(client: &Client, resource: &Resource, key: &Key, changed: Arc<Notify>) 
     let selection = Selection { fields: format!("metadata.name={name}"), ..Selection::default() };
     let api = client.api(resource).within(key.namespace());
     let informer = Informer::new(api, InformerOptions { selection, ..InformerOptions::default() });
-    let (running, mut changes) = (informer.clone(), informer.changes(None));
+    let (running, mut changes) = (informer.clone(), informer.every_change());
     let task = fairlead_task::spawn(async move {
         let notify = async {
             running.synced().await;

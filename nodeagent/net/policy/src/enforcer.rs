@@ -123,9 +123,9 @@ impl Enforcer {
 
     async fn follow(&mut self) {
         tokio::join!(self.pods.synced(), self.namespaces.synced(), self.policies.synced(), self.nodes.synced());
-        let mut nodes = self.nodes.changes(None);
-        let (mut pods, mut namespaces) = (self.pods.changes(None), self.namespaces.changes(None));
-        let (mut policies, mut registry) = (self.policies.changes(None), self.registry.subscribe());
+        let mut nodes = self.nodes.every_change();
+        let (mut pods, mut namespaces) = (self.pods.every_change(), self.namespaces.every_change());
+        let (mut policies, mut registry) = (self.policies.every_change(), self.registry.subscribe());
         let mut verify = tokio::time::interval(VERIFY_INTERVAL);
         verify.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut is_dirty, mut full_sync_at) = (true, Instant::now() + FULL_SYNC_INTERVAL);

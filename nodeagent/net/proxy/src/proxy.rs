@@ -121,8 +121,8 @@ impl Proxy {
 
     async fn follow(&mut self) {
         tokio::join!(self.services.synced(), self.slices.synced(), self.node.synced());
-        let (mut services, mut slices) = (self.services.changes(None), self.slices.changes(None));
-        let mut node = self.node.changes(None);
+        let (mut services, mut slices) = (self.services.every_change(), self.slices.every_change());
+        let mut node = self.node.every_change();
         let interval = VERIFY_INTERVAL.min(self.state.host.config.sync_period).max(Duration::from_millis(10));
         let mut verify = tokio::time::interval_at(Instant::now() + interval, interval);
         verify.set_missed_tick_behavior(MissedTickBehavior::Delay);

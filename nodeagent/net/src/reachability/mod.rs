@@ -100,7 +100,7 @@ impl Reachability {
         let cluster = Ipv4Net::new(config.cluster.0, config.cluster.1).unwrap_or_default();
         let mut prober = problems.retry(PART, || async { Prober::open() }).await;
         let nodes = context.informer::<Node>();
-        let mut changes = nodes.changes(None);
+        let mut changes = nodes.every_change();
         nodes.synced().await;
         let mut targets =
             Targets { path: config.path, nodes: Vec::new(), servers: BTreeMap::new(), do_probes_pass: false };

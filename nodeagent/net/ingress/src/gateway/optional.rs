@@ -48,7 +48,7 @@ impl Source {
     /// Never returns.
     pub(crate) async fn follow(&self, client: &Client, changed: &Notify) {
         let crd = crd_informer(client, &self.versions[0].name);
-        let mut changes = crd.changes(None);
+        let mut changes = crd.every_change();
         let set = |state| {
             self.state.send_replace(state);
             changed.notify_one();
@@ -91,7 +91,7 @@ impl Source {
             tokio::time::sleep(RETRY_INTERVAL).await;
         };
         let informer = Informer::new(client.api(&resource), InformerOptions::default());
-        let mut changes = informer.changes(None);
+        let mut changes = informer.every_change();
         let publish = async {
             informer.synced().await;
             loop {

@@ -3,14 +3,17 @@
 use std::time::Duration;
 
 use fairlead_client::cache::Key;
+use fairlead_client::controller::Context;
 use fairlead_harness::{Cluster, parse};
+use fairlead_nft::Interface;
 use fairlead_nft::Protocol::{self, Tcp, Udp};
 use fairlead_nft::lab::{Namespace, Outcome, PATIENCE, eventually};
 use fairlead_typed::core_v1::Pod;
 use fairlead_typed::networking_v1::NetworkPolicy;
+use tokio_util::sync::CancellationToken;
 
 use super::Agent;
-use crate::{Sandbox, TABLE};
+use crate::{Config, Enforcer, Sandbox, TABLE};
 
 const SERVER: &str = "100.64.0.2";
 /// How long a packet that must be dropped is given to arrive.
@@ -62,6 +65,46 @@ async fn reaches(from: &Namespace, protocol: Protocol, port: u16, to: &str) -> b
 
 async fn is_dropped(from: &Namespace, protocol: Protocol, port: u16, to: &str) -> bool {
     from.request(protocol, port, to.parse().unwrap(), MOMENT).await == Outcome::Silence
+}
+
+/// The informers run on this thread and the enforcer on another, where two of its own locks hold it at the right moments.
+#[tokio::test]
+async fn policy_that_only_a_compilation_has_seen_is_withdrawn() {
+    fairlead_nft::skip_without_root!();
+    let (lab, shutdown) = (Lab::new(), CancellationToken::new());
+    lab.cluster.create(parse::<NetworkPolicy>(POLICY));
+    let (pod_interfaces, sandboxes) = (vec![Interface::prefix("pod").unwrap()], vec![lab.pod("db", SERVER, true)]);
+    let context = Context::new(lab.cluster.client(), shutdown.clone());
+    let enforcer = Enforcer::new(Config { node_name: "here".into(), pod_interfaces, sandboxes }, &context);
+    let (gate, summary, policies) = (enforcer.gate(), enforcer.summary(), context.informer::<NetworkPolicy>());
+    let is_cached = |count: usize| policies.lister().list().len() == count;
+    policies.synced().await;
+
+    // Declared first, so that a failure releases the locks before it waits for the enforcer's thread.
+    #[allow(clippy::needless_late_init)]
+    let _agent;
+    let (before_compiling, released) = std::sync::mpsc::channel::<()>();
+    let (locked, is_locked) = tokio::sync::oneshot::channel();
+    let holder = std::thread::spawn(move || {
+        gate.registry.send_if_modified(|_| locked.send(()).is_ok() && released.recv().is_ok());
+    });
+    is_locked.await.unwrap();
+    let after_committing = summary.borrow();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    _agent = Agent::run(enforcer, &lab.node, runtime, shutdown);
+    eventually("the pods are listed", async || !lab.cluster.requests("/pods").is_empty()).await;
+    tokio::time::sleep(MOMENT).await;
+
+    lab.cluster.create(parse::<NetworkPolicy>("metadata: {name: open}\nspec: {podSelector: {}, ingress: [{}]}"));
+    eventually("the policy is cached", async || is_cached(2)).await;
+    drop(before_compiling);
+    holder.join().unwrap();
+    eventually("the rules are written", async || is_dropped(&lab.server, Tcp, 0, "203.0.113.7:80").await).await;
+    assert!(reaches(&lab.outside, Tcp, 0, "100.64.0.2:80").await);
+    lab.cluster.delete::<NetworkPolicy>("open");
+    eventually("the policy has left the cache", async || is_cached(1)).await;
+    drop(after_committing);
+    eventually("the pod is guarded again", async || lab.is_guarded().await).await;
 }
 
 #[tokio::test]

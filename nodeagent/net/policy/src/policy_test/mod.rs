@@ -9,7 +9,7 @@ use fairlead_client::controller::Context;
 use fairlead_harness::Cluster;
 use fairlead_nft::Interface;
 use fairlead_nft::lab::Namespace;
-use tokio::runtime::Builder;
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -34,6 +34,10 @@ impl Agent {
             let _entered = runtime.enter();
             Enforcer::new(config, &Context::new(cluster.client(), shutdown.clone())).with_ingress_ports(Some((80, 443)))
         };
+        Agent::run(enforcer, node, runtime, shutdown)
+    }
+
+    fn run(enforcer: Enforcer, node: &Namespace, runtime: Runtime, shutdown: CancellationToken) -> Agent {
         let (gate, summary, handle) = (enforcer.gate(), enforcer.summary(), runtime.handle().clone());
         let thread = node.inside(|| std::thread::spawn(move || runtime.block_on(enforcer.run())));
         Agent { gate, summary, runtime: handle, shutdown, thread: Some(thread) }
