@@ -5,8 +5,10 @@
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use tokio_util::sync::CancellationToken;
 
 use super::Error;
@@ -78,12 +80,18 @@ impl File {
 pub(super) fn follow_together(
     files: Vec<File>,
     tasks: &mut Tasks,
-    load: impl Fn() -> Result<(), Error> + Clone + Send + Sync + 'static,
+    load: impl Fn() -> Result<(), Error> + Send + Sync + 'static,
 ) {
-    for file in files {
-        let load = load.clone();
-        tasks.add(Until::Drained, |end| file.follow(None, move |_| load(), end));
-    }
+    // One task makes all calls, so that a load of older files never finishes after a load of newer ones.
+    tasks.add(Until::Drained, |end| async move {
+        let load = Arc::new(load);
+        let mut followers = Vec::new();
+        for file in files {
+            let load = Arc::clone(&load);
+            followers.push(file.follow(None, move |_| load(), end.clone()));
+        }
+        join_all(followers).await;
+    });
 }
 
 #[cfg(test)]
@@ -119,5 +127,27 @@ mod tests {
         following.await.unwrap();
         let count = |status| reloads.total.with_label_values(&[status]).get();
         assert_eq!((count("success"), count("failure")), (1, 1));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+    async fn loads_of_files_that_are_followed_together_do_not_overlap() {
+        let directory = tempfile::tempdir().unwrap();
+        let changed = |name: &str| {
+            std::fs::write(directory.path().join(name), "new").unwrap();
+            File { flag: "test", path: directory.path().join(name), text: b"old".to_vec() }
+        };
+        let (mut tasks, (sender, mut steps)) = (Tasks::default(), mpsc::channel(4));
+        follow_together(vec![changed("certificate"), changed("key")], &mut tasks, move || {
+            sender.try_send("begin").unwrap();
+            // Lets other tasks run on other threads meanwhile.
+            tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(200)));
+            sender.try_send("end").unwrap();
+            Ok(())
+        });
+        let running = tasks.start(&CancellationToken::new());
+        for step in ["begin", "end", "begin", "end"] {
+            assert_eq!(steps.recv().await, Some(step));
+        }
+        running.end().await;
     }
 }
