@@ -18,6 +18,7 @@ mod manual;
 mod migration;
 mod proof;
 mod released_histories;
+mod races;
 mod storage;
 mod swap;
 mod tools;
