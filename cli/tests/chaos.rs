@@ -10,12 +10,7 @@ use std::time::{Duration, Instant};
 
 use fairlead_chaos_tests::cluster::process::Port;
 
-use command::{assert_clocks_pass, assert_status, kept};
-
-#[test]
-fn members_run_under_the_library_that_moves_their_clocks() {
-    assert_clocks_pass();
-}
+use command::{assert_status, kept, run_on_one_thread};
 
 #[test]
 fn each_command_also_takes_the_stores_scenarios_and_histories() {
@@ -75,6 +70,9 @@ fn a_run_of_the_control_plane_passes_and_its_history_is_checked_and_reported() {
     let index = fs::read_to_string(folder.path().join("index.html")).unwrap();
     assert!(index.contains("plane-short-fairlead-1.plane.html") && index.contains("plane-short-fairlead-1.html"));
 
+    let report = fs::read_to_string(history.with_extension("html")).unwrap();
+    assert!(report.contains(" worker thread"), "the report names the number of threads");
+
     let text = fs::read_to_string(&history).unwrap();
     let (header, _) = text.split_once('\n').unwrap();
     fs::write(&history, format!("{header}\nnonsense\n")).unwrap();
@@ -82,9 +80,10 @@ fn a_run_of_the_control_plane_passes_and_its_history_is_checked_and_reported() {
 }
 
 #[test]
-fn work_goes_on_behind_the_manuals_haproxy_when_a_member_dies() {
+fn work_goes_on_on_one_thread_behind_the_manuals_haproxy_when_a_member_dies() {
     let folder = tempfile::tempdir().unwrap();
-    assert_status(&["run", "haproxy-short", "--out", folder.path().to_str().unwrap()], 0, "1 fault");
+    let (status, said) = run_on_one_thread("haproxy-short", folder.path());
+    assert!(status == Some(0) && said.contains("1 fault"), "{status:?}: {said}");
 }
 
 #[test]

@@ -16,6 +16,8 @@ use crate::components::{Components, Runtimes, SEPARATE_AGENTS_MAX, Started, conn
 use crate::{During as _, Error, Pki};
 
 const NODES_MAX: usize = 10_000;
+/// So that tests on a small machine meet the races of a large one.
+const DEVELOPMENT_WORKERS_MIN: usize = 4;
 /// For blocking work that outlasts the components.
 const THREADS_STOP_WITHIN: Duration = Duration::from_secs(5);
 
@@ -144,7 +146,12 @@ fn run(
     stop: &CancellationToken,
 ) -> Result<(), Error> {
     let start = |name: &str| {
-        tokio::runtime::Builder::new_multi_thread().enable_all().thread_name(name).build().during("start a runtime")
+        let mut runtime = tokio::runtime::Builder::new_multi_thread();
+        if cfg!(debug_assertions) {
+            let cores = std::thread::available_parallelism().map_or(1, usize::from);
+            runtime.worker_threads(cores.max(DEVELOPMENT_WORKERS_MIN));
+        }
+        runtime.enable_all().thread_name(name).build().during("start a runtime")
     };
     let runtime = start("cluster")?;
     let mut separate = Vec::<Runtime>::new();

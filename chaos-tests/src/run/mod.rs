@@ -24,6 +24,7 @@ mod run_plan;
 pub mod soak;
 pub mod target;
 mod watcher;
+mod workers;
 
 pub use error::Error;
 pub use host::Host;
@@ -32,3 +33,4 @@ pub use outcome::{Ran, Verdict, check_file, judge_history};
 pub use plan::Plan;
 pub(crate) use restore::output;
 pub use run_plan::{Options, replay_plan, run};
+pub use workers::with_workers;

@@ -128,7 +128,7 @@ pub(super) fn recorder_with(
         schema: SCHEMA,
         seed: plan.seed,
         target: candidate.name.clone(),
-        version: candidate.version.clone(),
+        version: candidate.description(),
         argv: options.argv.clone(),
         members: (1..=plan.members as u64).collect(),
         limits: plan.limits.clone(),

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use fairlead_assembly::Component;
 use fairlead_chaos_tests::run::target::Candidate;
+use fairlead_chaos_tests::run::with_workers;
 
 use crate::Error;
 
@@ -170,11 +171,12 @@ impl Target {
 
     /// The version of the store, and of each of these components.
     pub(crate) fn versions(&self, kinds: impl Iterator<Item = Kind>) -> Result<BTreeMap<String, String>, Error> {
-        let store = format!("{} {}", self.store.program.name(), self.store.version);
+        let store = format!("{} {}", self.store.program.name(), self.store.description());
         let mut versions = BTreeMap::from([("store".to_owned(), store)]);
         for kind in kinds {
             let program = self.program(kind);
             let version = program.output("--version")?.lines().next().unwrap_or_default().to_owned();
+            let version = if program.is_ours() { with_workers(&version, &program.path) } else { version };
             versions.insert(kind.command().to_owned(), format!("{version} ({})", program.path.display()));
         }
         Ok(versions)

@@ -204,7 +204,7 @@ fn soak(args: &Args, candidate: &Candidate, places: &Places) -> anyhow::Result<u
         "{:8} soak of {} {}: {} s, {} runs, {} operations ({} unknown), {} faults, {} runs that did not pass, peak memory {} MiB",
         say::word(soaked.verdict()),
         candidate.name,
-        candidate.version,
+        candidate.description(),
         soaked.took.as_secs(),
         soaked.runs,
         soaked.operations,

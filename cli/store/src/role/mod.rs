@@ -13,6 +13,7 @@ mod snapshot;
 pub mod store;
 mod trial;
 pub mod version;
+mod workers;
 
 use std::process::ExitCode;
 

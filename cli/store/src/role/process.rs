@@ -10,9 +10,6 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::etcd_flags::{LogFormat, LogLevel, LogOutput, Logging};
 
-/// Up to this many cores everything runs on one thread: more would only contend with the log's flusher and RocksDB.
-const SINGLE_THREAD_CORES_MAX: usize = 2;
-
 /// How long an idle blocking thread stays. They are woken in turn, so with tokio's 10 s a few jobs a second would keep all threads
 /// of a past burst alive, each with its own allocator pages.
 const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(200);
@@ -22,15 +19,8 @@ const VERBOSITY_OF_DEBUG: u32 = 4;
 
 /// The runtime; `name` is its threads'.
 pub fn runtime(name: &str) -> anyhow::Result<tokio::runtime::Runtime> {
-    let workers = match std::env::var("FAIRLEAD_RUNTIME_WORKERS") {
-        Ok(text) => text.parse().context("FAIRLEAD_RUNTIME_WORKERS is not a number of threads")?,
-        Err(_) => match std::thread::available_parallelism().map_or(1, usize::from) {
-            0..=SINGLE_THREAD_CORES_MAX => 1,
-            cores => cores,
-        },
-    };
-    let mut builder = match workers {
-        0 | 1 => tokio::runtime::Builder::new_current_thread(),
+    let mut builder = match super::workers::count()? {
+        1 => tokio::runtime::Builder::new_current_thread(),
         workers => {
             let mut builder = tokio::runtime::Builder::new_multi_thread();
             builder.worker_threads(workers);
@@ -103,6 +93,11 @@ mod tests {
     use std::thread;
 
     use super::*;
+
+    #[test]
+    fn the_runtime_has_the_workers_that_version_reports() {
+        assert_eq!(runtime("test").unwrap().metrics().num_workers(), crate::role::workers::count().unwrap());
+    }
 
     #[test]
     fn a_trickle_of_jobs_does_not_keep_the_threads_of_a_burst() {

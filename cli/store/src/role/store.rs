@@ -1,9 +1,7 @@
 //! `fairlead store`, and the binary under the name `etcd`: settings, logs, signals and a runtime around the store.
 //!
-//! Developers' variables, which are no settings: `FAIRLEAD_RUNTIME_WORKERS` (threads of the runtime; 1 runs all on the
-//! main thread), `FAIRLEAD_LOG` (see `telemetry`), `FAIRLEAD_DNS_SERVER` (see `bootstrap`),
-//! and gofail's in builds with failpoints: `GOFAIL_HTTP` (a loopback address
-//! where they can be armed) and `GOFAIL_FAILPOINTS`.
+//! Developers' variables, which are no settings: `FAIRLEAD_LOG` (see `telemetry`), `FAIRLEAD_DNS_SERVER` (see `bootstrap`),
+//! and gofail's in builds with failpoints: `GOFAIL_HTTP` (a loopback address where they can be armed) and `GOFAIL_FAILPOINTS`.
 //! Exit status: 0 after `--help` and `--version`, 2 for a wrong command line, 1 for a wrong setting or a failure.
 //! After SIGTERM or SIGINT it stops in order and then dies of that signal, like etcd. Under systemd it exits with 0 instead, and
 //! so it does as a container's first process, like etcd.
@@ -73,11 +71,13 @@ fn run_server(serve: Serve) -> anyhow::Result<u8> {
         Err(_) if data_dir::has_member(&config.data_dir) => None,
         discovery => discovery?,
     };
+    let workers = super::workers::count()?;
     telemetry::start(&logging)?;
     telemetry::abort_on_panic(|| false);
     tracing::info!(
         "etcd-version" = ETCD_VERSION,
         version = env!("CARGO_PKG_VERSION"),
+        workers,
         "starting a member of the store"
     );
     for notice in &notices {

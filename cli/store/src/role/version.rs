@@ -1,4 +1,4 @@
-//! `fairlead version`: what this binary is, which APIs it serves, and which formats it writes.
+//! `fairlead version`: what this binary is, which APIs it serves, which formats it writes, and its worker threads.
 //!
 //! The commit comes from `FAIRLEAD_COMMIT` at compile time, which `make` sets for optimized builds. The binaries read it and pass
 //! it in, so that a new commit rebuilds no library.
@@ -101,11 +101,19 @@ impl Version {
 
 /// Prints `version`.
 pub fn run(args: &Args, version: &Version) -> ExitCode {
-    match args.output {
-        Output::Text => print(&version.text()),
-        Output::Json => match serde_json::to_string_pretty(version) {
-            Ok(json) => print(&format!("{json}\n")),
-            Err(error) => exit_code(Err(error.into())),
-        },
+    render(args.output, version).map_or_else(|error| exit_code(Err(error)), |text| print(&text))
+}
+
+fn render(output: Output, version: &Version) -> anyhow::Result<String> {
+    #[derive(Serialize)]
+    struct WithWorkers<'a> {
+        #[serde(flatten)]
+        version: &'a Version,
+        workers: usize,
     }
+    let workers = super::workers::count()?;
+    Ok(match output {
+        Output::Text => format!("{}Worker threads:   {workers}\n", version.text()),
+        Output::Json => serde_json::to_string_pretty(&WithWorkers { version, workers })? + "\n",
+    })
 }

@@ -14,7 +14,7 @@ use pb::kv_client::KvClient;
 use pb::maintenance_client::MaintenanceClient;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::settings::{is_proof, steady};
+use crate::settings::{is_proof, one_thread, steady};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Three elections at default timing, and a little.
@@ -274,7 +274,7 @@ async fn the_log_of_a_member_that_has_ended_in_order_says_that_its_last_entry_is
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_that_is_long_in_bytes_is_purged_though_its_entries_are_few() -> anyhow::Result<()> {
     const PUTS: usize = 80;
-    let cluster = Cluster::start(steady()?).await?;
+    let cluster = Cluster::start(Config { env: vec![one_thread()], ..steady()? }).await?;
     cluster.wait_leader(PATIENCE).await?;
     let url = cluster.client_urls()[0].clone();
     let mut kv = KvClient::new(lazily(&url)?);
@@ -311,9 +311,9 @@ async fn put(url: &str, key: &'static str, value: Vec<u8>) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Three members, of which `n1` alone has `flag`, and leads.
+/// Three members on one thread each, of which `n1` alone has `flag`, and leads.
 async fn led_by_a_member_with(flag: &str) -> anyhow::Result<Cluster> {
-    let cluster = Cluster::prepare(steady()?).await?;
+    let cluster = Cluster::prepare(Config { env: vec![one_thread()], ..steady()? }).await?;
     cluster.members()[0].spawn_with(&[flag])?;
     cluster.members()[1..].iter().try_for_each(|member| member.spawn())?;
     for member in cluster.members() {

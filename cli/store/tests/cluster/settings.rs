@@ -14,6 +14,11 @@ pub(crate) fn steady() -> anyhow::Result<Config> {
     Ok(Config { args: vec![election_timeout.to_owned()], ..Config::new(ours()) })
 }
 
+/// The variable that puts a process on one thread, as on two cores. Only there does a blocking call stop heartbeats and renewals.
+pub(crate) fn one_thread() -> (String, String) {
+    ("FAIRLEAD_RUNTIME_WORKERS".to_owned(), "1".to_owned())
+}
+
 /// Whether this is `make proof`, which runs one test at a time on a release build and so can assert real-time bounds.
 pub(crate) fn is_proof() -> bool {
     std::env::var_os("FAIRLEAD_PROOF").is_some()

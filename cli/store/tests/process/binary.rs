@@ -26,6 +26,7 @@ fn store_only_binary_has_the_store_commands_and_suggests_no_others() {
     std::fs::write(directory.join("bad.yml"), "log-level: loud\n").unwrap();
     for (arguments, status, expected) in [
         ("--version", 0, "etcd Version: "),
+        ("version", 0, "Worker threads: "),
         ("--help", 0, "Run and maintain the store:\n  snapshot  "),
         ("--config-file bad.yml", 1, "unrecognized level"),
         ("apiserver", 2, "is not a valid flag"),

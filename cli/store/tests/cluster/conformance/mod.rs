@@ -24,7 +24,7 @@ mod watch;
 mod watching;
 
 use fairlead_chaos_tests::cluster::process::Target;
-use table::{Table, check};
+use table::{Table, check, check_with};
 
 use crate::settings::PATIENT;
 
@@ -89,7 +89,7 @@ async fn etcd_answers_every_quota_row() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fairlead_answers_every_quota_row() -> anyhow::Result<()> {
-    check(quota::table(), crate::settings::ours()).await
+    check_with(quota::table(), crate::settings::ours(), vec![crate::settings::one_thread()]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -100,4 +100,10 @@ async fn etcd_answers_every_row_on_limits() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fairlead_answers_every_row_on_limits() -> anyhow::Result<()> {
     check(errors::limits(), crate::settings::ours()).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fairlead_answers_large_requests_on_one_thread() -> anyhow::Result<()> {
+    let table = Table { title: "large requests", members: 3, args: &PATIENT, rows: put::size_rows() };
+    check_with(table, crate::settings::ours(), vec![crate::settings::one_thread()]).await
 }

@@ -137,7 +137,7 @@ fn delete_rows() -> Vec<Row> {
     ]
 }
 
-fn size_rows() -> Vec<Row> {
+pub(crate) fn size_rows() -> Vec<Row> {
     vec![
         row("1.7 a request just below the limit is accepted", same("r+1"), |env| async move {
             Ok(env.ask_put(sized(1_572_864 - 64)).await)

@@ -137,11 +137,17 @@ async fn revisions(cluster: &Cluster, is_etcd: bool) -> anyhow::Result<Vec<(i64,
 
 /// Runs a table against `target` and panics with every row that differs.
 pub(crate) async fn check(table: Table, target: Target) -> anyhow::Result<()> {
+    check_with(table, target, Vec::new()).await
+}
+
+/// Like [`check`], with these variables in the members' environment.
+pub(crate) async fn check_with(table: Table, target: Target, env: Vec<(String, String)>) -> anyhow::Result<()> {
     let is_etcd = matches!(target, Target::Etcd(_));
     let config = Config {
         members: table.members,
         // The default since etcd 3.5. Without it, a member that was isolated returns with a higher term and forces elections.
         args: table.args.iter().chain(&["--pre-vote"]).map(|arg| (*arg).to_owned()).collect(),
+        env,
         ..Config::new(target)
     };
     let cluster = Arc::new(Cluster::start(config).await?);

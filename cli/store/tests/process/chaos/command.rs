@@ -15,18 +15,16 @@ pub(super) fn assert_status(args: &[&str], status: i32, words: &str) {
     assert!(said.contains(words), "{args:?}: {said}");
 }
 
-/// libfaketime calls `free` before the binary's allocator is set up, and the allocator asks it for the time.
-pub(super) fn assert_clocks_pass() {
-    let folder = tempfile::tempdir().unwrap();
-    let output = chaos(&["run", "clocks", "--out", folder.path().to_str().unwrap()]);
+/// Runs a scenario with one thread in each process, and checks that its report says so. Returns the exit status and the output.
+pub(super) fn run_on_one_thread(scenario: &str, out: &Path) -> (Option<i32>, String) {
+    let (variable, value) = crate::settings::one_thread();
+    let mut command = Command::new(crate::PROGRAM);
+    command.args(["chaos", "run", scenario, "--out"]).arg(out).env(variable, value);
+    let output = command.output().expect("the binary runs");
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert!(said.contains("2 faults"), "{said}");
-    // A machine that stalls may miss the minimum rate of traffic. Nothing else may be in doubt.
-    let is_about_rate = |line: &str| line.split("; ").all(|reason| reason.contains("operations per second"));
-    let doubts: Vec<&str> =
-        said.lines().filter(|line| line.starts_with(' ') && !line.contains(folder.path().to_str().unwrap())).collect();
-    let was_slow = output.status.code() == Some(3) && matches!(doubts[..], [line] if is_about_rate(line));
-    assert!(output.status.success() || was_slow, "{}: {said}", output.status);
+    let report = std::fs::read_to_string(out.join(format!("{scenario}-fairlead-1.html"))).expect(&said);
+    assert!(report.contains(" with 1 worker thread"), "{said}");
+    (output.status.code(), said)
 }
 
 /// A history that is kept in the tree.

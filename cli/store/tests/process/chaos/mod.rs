@@ -4,7 +4,7 @@ mod command;
 
 use std::fs;
 
-use command::{assert_clocks_pass, assert_status, kept};
+use command::{assert_status, kept, run_on_one_thread};
 
 #[test]
 fn exit_statuses_tell_usage_from_what_is_missing_and_from_what_cannot_be_judged() {
@@ -67,9 +67,18 @@ fn a_history_of_the_control_plane_is_rejected_or_in_a_directory_skipped() {
     assert_status(&["minimize", "--history", directory.path().to_str().unwrap()], 2, "skipped");
 }
 
+/// libfaketime calls `free` before the binary's allocator is set up, and the allocator asks it for the time.
 #[test]
-fn members_run_under_the_library_that_moves_their_clocks() {
-    assert_clocks_pass();
+fn members_run_on_one_thread_under_the_library_that_moves_their_clocks() {
+    let folder = tempfile::tempdir().unwrap();
+    let (status, said) = run_on_one_thread("clocks", folder.path());
+    assert!(said.contains("2 faults"), "{said}");
+    // A machine that stalls may miss the minimum rate of traffic. Nothing else may be in doubt.
+    let is_about_rate = |line: &str| line.split("; ").all(|reason| reason.contains("operations per second"));
+    let doubts: Vec<&str> =
+        said.lines().filter(|line| line.starts_with(' ') && !line.contains(folder.path().to_str().unwrap())).collect();
+    let was_slow = status == Some(3) && matches!(doubts[..], [line] if is_about_rate(line));
+    assert!(status == Some(0) || was_slow, "{status:?}: {said}");
 }
 
 #[test]

@@ -114,6 +114,7 @@ async fn a_member_that_was_restored_without_the_others_bump_exits() {
 async fn a_large_revoke_holds_up_only_the_renewals_of_its_own_lease() {
     let (mut server, [failpoints]) = (named("http", "m0", "--heartbeat-interval=20 --election-timeout=200"), ports());
     server.environment.push(("GOFAIL_HTTP".to_owned(), format!("127.0.0.1:{failpoints}")));
+    server.environment.push(crate::settings::one_thread());
     server.start().await;
     let call = |path: &str, id: u8| {
         let body = if path == "grant" { format!(r#"{{"ID":{id},"TTL":600}}"#) } else { format!(r#"{{"ID":{id}}}"#) };
