@@ -5,6 +5,7 @@ mod jwt;
 mod management;
 mod matrix;
 mod message;
+mod races;
 mod session;
 mod settings;
 
