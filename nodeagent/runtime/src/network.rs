@@ -129,9 +129,12 @@ impl Node {
 
     /// Those whose host ports are not mapped by a plugin.
     fn built_in_sandboxes(&self) -> Vec<fairlead_cni::Sandbox> {
-        let mut sandboxes = self.attached_sandboxes();
-        sandboxes.retain(|each| self.sandbox(&each.id).is_ok_and(|sandbox| lock(&sandbox.record).plugins.is_empty()));
-        sandboxes
+        // The plugins are read before the addresses, because `detach` clears both.
+        let mut sandboxes = self.sandboxes();
+        sandboxes.retain(|sandbox| sandbox.require_ready().is_ok());
+        sandboxes.retain(|sandbox| lock(&sandbox.record).plugins.is_empty());
+        let described = sandboxes.iter().map(|sandbox| sandbox.describe_network());
+        described.filter(|sandbox| !sandbox.addresses.is_empty()).collect()
     }
 
     async fn update_host_ports(&self, changed: &[HostPort]) -> Result<()> {

@@ -112,7 +112,7 @@ impl Member<'_> {
         (settings.lease, settings.elects, settings.clusterset) = (LEASE, false, true);
         settings.cluster_cidr = Some(Site::ranges_of(Some(self.index))[0]);
         let switched = async |off: bool| {
-            let (mut changes, key) = (profiles.changes(None), Key::new(NAMESPACE, &name));
+            let (mut changes, key) = (profiles.every_change(), Key::new(NAMESPACE, &name));
             let is_off =
                 || profiles.lister().get(&key).is_some_and(|it| it.annotations().any(|it| it == (POWER, "off")));
             while is_off() != off && changes.next().await.is_some() {}

@@ -102,7 +102,9 @@ impl Jobs {
     async fn claim(&self, job: &Job, writer: &Writer) -> Result<Vec<Cached<Pod>>, Error> {
         let orphans = self.pods.orphans(job.namespace());
         let orphans: HashSet<&str> = orphans.iter().filter(|pod| selects(job, pod)).map(|pod| pod.uid()).collect();
-        let mut owned = claim(writer, job, &self.pods, |pod: &Pod| selects(job, pod)).await?;
+        // `claim` reads the cache again. A newer orphan would get no finalizer, so it waits for the reconcile that it causes.
+        let matches = |pod: &Pod| selects(job, pod) && (pod.controller().is_some() || orphans.contains(pod.uid()));
+        let mut owned = claim(writer, job, &self.pods, matches).await?;
         for pod in &mut owned {
             if orphans.contains(pod.uid()) && !pod.is_terminating() {
                 *pod = writer.patch(&**pod, &pods::with_finalizer(pod.to_mut())).await?.into();

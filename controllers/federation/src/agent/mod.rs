@@ -195,7 +195,7 @@ async fn lead(
     let secret = context
         .partial_informer(SYSTEM, Selection { fields: format!("metadata.name={STATE}"), ..Selection::default() });
     secret.synced().await;
-    let mut changes = secret.changes(None);
+    let mut changes = secret.every_change();
     let agent = &Agent {
         settings: settings.clone(),
         caches: capacity::Caches::new(&context),

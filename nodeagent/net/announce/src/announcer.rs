@@ -111,8 +111,8 @@ async fn announce(node: &str, context: &Context, records: &watch::Sender<Record>
         let synced = join_all(informers.iter().map(|informer| informer.synced()));
         failure = announcer.tick_until(async { drop(timeout(CHECK_INTERVAL, synced).await) }).await;
     }
-    let (mut claims, mut services) = (announcer.claims.changes(None), announcer.services.changes(None));
-    let (mut slices, mut nodes) = (announcer.slices.changes(None), announcer.nodes.changes(None));
+    let (mut claims, mut services) = (announcer.claims.every_change(), announcer.services.changes(None));
+    let (mut slices, mut nodes) = (announcer.slices.changes(None), announcer.nodes.every_change());
     let lister = announcer.services.lister();
     let is_local = |slice: &EndpointSlice| {
         let service = service_of(slice).and_then(|key| lister.get(&key));
