@@ -145,8 +145,9 @@ impl Watch for LimitedWatch {
             next = self.watch.next_with_previous() => next,
             () = self.tenure.closed.cancelled() => Err(Error::Ended),
         };
-        // The event may have been written under the new schema.
-        if self.tenure.is_replaced.load(Ordering::SeqCst) { Err(Error::Ended) } else { next }
+        // A change may have been written under the new schema. The initial state was read before the store closed.
+        let is_outdated = self.tenure.is_replaced.load(Ordering::SeqCst) && !self.watch.is_in_initial_state();
+        if is_outdated { Err(Error::Ended) } else { next }
     }
 }
 

@@ -219,4 +219,8 @@ impl Watch for CacheWatch {
         let mut previous = None;
         Ok((self.receive(Some(&mut previous)).await?, previous))
     }
+
+    fn is_in_initial_state(&self) -> bool {
+        self.state.is_some()
+    }
 }

@@ -158,6 +158,7 @@ impl Direct {
             predicate: options.predicate,
             codec: Arc::clone(&self.codec),
             ready: VecDeque::new(),
+            is_in_initial_state: false,
         }))
     }
 
@@ -191,6 +192,7 @@ struct DirectWatch {
     start: Revision,
     /// What has come and was not taken yet.
     ready: VecDeque<(Event, Option<Arc<Object>>)>,
+    is_in_initial_state: bool,
 }
 
 #[async_trait]
@@ -200,6 +202,7 @@ impl Watch for DirectWatch {
     }
 
     async fn next_with_previous(&mut self) -> Result<(Event, Option<Arc<Object>>), Error> {
+        self.is_in_initial_state = false;
         loop {
             if let Some(event) = self.ready.pop_front() {
                 return Ok(event);
@@ -207,7 +210,10 @@ impl Watch for DirectWatch {
             tokio::select! {
                 biased;
                 next = self.changes.next() => match next? {
-                    Next::Initial(event) => return Ok((event, None)),
+                    Next::Initial(event) => {
+                        self.is_in_initial_state = true;
+                        return Ok((event, None));
+                    }
                     Next::Update(update) => self.take(update)?,
                 },
                 () = bookmark::due(self.bookmarks.as_mut()) => {
@@ -221,6 +227,10 @@ impl Watch for DirectWatch {
                 }
             }
         }
+    }
+
+    fn is_in_initial_state(&self) -> bool {
+        self.is_in_initial_state
     }
 }
 

@@ -197,4 +197,10 @@ pub trait Watch: Send {
     async fn next_with_previous(&mut self) -> Result<(Event, Option<Arc<Object>>), Error> {
         Ok((self.next().await?, None))
     }
+
+    /// Whether the last event was part of the initial state. That is ordered by key, so a client cannot resume within it.
+    #[doc(hidden)]
+    fn is_in_initial_state(&self) -> bool {
+        false
+    }
 }

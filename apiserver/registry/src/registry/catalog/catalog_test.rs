@@ -126,3 +126,21 @@ async fn a_watch_without_a_cache_ends_with_its_store_and_shows_no_later_event() 
         assert!(earlier.watch(&place, options()).await.is_err());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_delivers_its_initial_state_before_a_change_ends_it() {
+    for is_cached in [true, false] {
+        let stores = stores();
+        if !is_cached {
+            stores.bypass_cache(Uncached::All);
+        }
+        let (earlier, place) = stores.find(&FOOS, "", "a").unwrap();
+        put(&earlier, &place).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let options = WatchOptions::new(earlier.scope(&place).unwrap(), WatchFrom::MostRecent);
+        let mut watch = earlier.watch(&place, options).await.unwrap();
+        define(&stores, &["v1", "v2"], "v1");
+        assert!(matches!(watch.next().await, Ok(Event::Added(_))), "cached: {is_cached}");
+        assert!(matches!(watch.next().await, Err(Error::Ended)), "cached: {is_cached}");
+    }
+}
