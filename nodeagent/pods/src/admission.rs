@@ -232,7 +232,11 @@ pub(crate) fn check_resize(shared: &Shared, old: &Pod, new: &Pod) -> Result<(), 
 async fn wait_for_earlier_pods(shared: &Shared, slot: &Slot, pod: &Pod) {
     let mut others = shared.slots();
     others.retain(|other| match other.stage() {
-        Stage::New => other.arrival < slot.arrival && !other.is_removed(),
+        // A pod that has ended is never admitted, and stays `New` for as long as its sandbox cannot be stopped.
+        Stage::New => {
+            let earlier = other.pod();
+            other.arrival < slot.arrival && !other.is_removed() && !earlier.is_finished() && !earlier.is_terminating()
+        }
         stage => stage == Stage::Admitted && !other.is_removed(),
     });
     if others.iter().any(|other| other.stage() == Stage::New)
