@@ -22,7 +22,8 @@ pub(super) fn run_on_one_thread(scenario: &str, out: &Path) -> (Option<i32>, Str
     command.args(["chaos", "run", scenario, "--out"]).arg(out).env(variable, value);
     let output = command.output().expect("the binary runs");
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    let report = std::fs::read_to_string(out.join(format!("{scenario}-fairlead-1.html"))).expect(&said);
+    let report = said.lines().find_map(|line| line.strip_prefix("report: ")).expect(&said);
+    let report = std::fs::read_to_string(report).expect(&said);
     assert!(report.contains(" with 1 worker thread"), "{said}");
     (output.status.code(), said)
 }
