@@ -3,8 +3,9 @@
 #
 # Each need is found by what is used (a program, a header), so that other ways of installing count too. Installs with apt
 # as root, or through a password-less sudo; otherwise says what is missing. Never installs a Rust toolchain: that choice
-# is yours. Usage: scripts/setup.sh [store|store-demo|store-test|build|compat|dist|test|conformance|machines|opensearch|s3|proof|performance|vm|distcheck|compose|helm|kubeadm|patroni]   (each after store-test includes build;
-# proof, performance, vm and distcheck include test, the default; patroni is what scripts/patroni.sh runs, and nothing else)
+# is yours. Usage: scripts/setup.sh [store|store-demo|store-test|build|compat|dist|test|conformance|machines|opensearch|s3|proof|performance|vm|distcheck|compose|helm|kubeadm|patroni|lint|lint-go]   (each after store-test includes build;
+# proof, performance, vm and distcheck include test, the default; patroni, lint and lint-go are what scripts/patroni.sh and
+# scripts/lint_scripts.py run, and nothing else)
 set -euo pipefail
 
 readonly what=${1:-test}
@@ -246,6 +247,36 @@ install_old_glibc() {
         "sysroot_linux-${HOSTTYPE#x86_}=2.34" </dev/null >&2 || fail 'micromamba could not install glibc 2.34'
 }
 
+install_linters() {
+    local directory=${kubernetes_dir%/*}/lint pinned='ruff==0.17.8 mypy==2.5.0'
+    has shellcheck || need shellcheck
+    python3 -c 'import ensurepip, venv' 2>/dev/null || need python3-venv
+    [ ${#missing[@]} -eq 0 ] || install_missing
+    [ "$(cat "$directory/installed" 2>/dev/null)" != "$pinned" ] || return 0
+    printf 'setup: installing %s into %s\n' "$pinned" "$directory" >&2
+    # shellcheck disable=SC2086
+    python3 -m venv --clear "$directory" && "$directory/bin/pip" install --quiet --disable-pip-version-check $pinned >&2 ||
+        fail "pip could not install $pinned"
+    echo "$pinned" >"$directory/installed"
+}
+
+# Debian 12's Go is too old for our modules.
+install_go() {
+    local directory=${kubernetes_dir%/*}/go
+    [ ! -x "$directory/bin/go" ] && ! has go || return 0
+    has micromamba || fail 'the lint of Go files needs Go 1.26 or newer: install it, or micromamba'
+    micromamba create --yes --quiet --prefix "$directory" --override-channels --channel conda-forge 'go-nocgo>=1.26' </dev/null >&2 ||
+        fail 'micromamba could not install Go'
+}
+
+if [[ $what == lint* ]]; then
+    # The lint and its test may start at the same time.
+    mkdir -p "${kubernetes_dir%/*}"
+    exec 9>"${kubernetes_dir%/*}/lint.lock"
+    flock 9
+    if [ "$what" = lint ]; then install_linters; else install_go; fi
+    exit
+fi
 if [ "$what" = patroni ]; then
     find_missing_for_patroni
     [ ${#missing[@]} -eq 0 ] || install_missing

@@ -1,0 +1,114 @@
+#!/usr/bin/env python3
+"""Lints the Python, shell and Go files that are newer than a release, tests included, and installs the tools for that.
+
+Files of that release, moved or not, are exempt. Python outside tests also has to be annotated, and to pass mypy.
+"""
+
+import argparse
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+RELEASE = "fcb3491a"
+SCRIPTS = Path(__file__).resolve().parent
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "fairlead")
+LANGUAGES = {".py": "python", ".sh": "shell", ".bash": "shell", ".go": "go"}
+INTERPRETERS = {rb"#!.*\bpython": "python", rb"#!.*\b(ba|da)?sh\b": "shell"}
+
+
+def git(*arguments: str) -> set[str]:
+    return set(subprocess.check_output(["git", arguments[0], "-z", *arguments[1:]], text=True).split("\0")) - {""}
+
+
+def new_files(release: str) -> list[Path]:
+    released = git("ls-tree", "-r", "--name-only", release)
+    released |= git("diff", "--name-only", "--find-renames", "-l0", "--diff-filter=R", release)
+    present = git("ls-files", "--cached", "--others", "--exclude-standard")
+    return [path for path in map(Path, sorted(present - released)) if path.is_file()]
+
+
+def first_line(path: Path) -> bytes:
+    with path.open("rb") as file:
+        return file.readline(200)
+
+
+def language(path: Path) -> str | None:
+    by_line = (name for pattern, name in INTERPRETERS.items() if re.match(pattern, first_line(path)))
+    return LANGUAGES.get(path.suffix) or next(by_line, None)
+
+
+def is_test(path: Path) -> bool:
+    return "tests" in path.parts[:-1] or path.name.startswith("test_")
+
+
+def run(*command: str | Path, directory: Path = Path()) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(command, cwd=directory, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
+
+def failure(*command: str | Path) -> Iterator[str]:
+    """The output of a tool that fails on a finding."""
+    done = run(*command)
+    if done.returncode:
+        yield f"{Path(command[0]).name}: {done.stdout.strip()}"
+
+
+def lint_python(files: list[Path]) -> Iterator[str]:
+    ruff, mypy = CACHE / "lint/bin/ruff", CACHE / "lint/bin/mypy"
+    settings = ["--no-cache", f"--config={SCRIPTS.parent / 'ruff.toml'}", "--"]
+    yield from failure(ruff, "check", "--output-format=concise", *settings, *files)
+    yield from failure(ruff, "format", "--diff", *settings, *files)
+    # One by one, because scripts in different directories may have the same name. Exempt modules have no annotations.
+    flags = ["--strict", "--allow-untyped-calls", "--follow-imports=silent", f"--cache-dir={CACHE / 'mypy'}", "--"]
+    for path in files:
+        if not is_test(path):
+            yield from failure(mypy, *flags, path)
+
+
+def lint_shell(files: list[Path]) -> Iterator[str]:
+    for path in files:
+        # A file without an interpreter is sourced by bash.
+        dialect = [] if first_line(path).startswith(b"#!") else ["--shell=bash"]
+        sources = ["--external-sources", "--source-path=SCRIPTDIR"]
+        yield from failure("shellcheck", "--format=gcc", *sources, *dialect, "--", path)
+
+
+def lint_go(files: list[Path]) -> Iterator[str]:
+    formatted = run("gofmt", "-l", "--", *files)
+    if formatted.returncode or formatted.stdout:
+        yield f"gofmt: not formatted: {formatted.stdout.strip()}"
+    for directory in sorted({path.parent for path in files}):
+        # It checks whole packages. Only a failure that consists of findings in exempt files is excused.
+        vetted = run("go", "vet", ".", directory=directory)
+        exempt = {path.name for path in directory.glob("*.go") if path not in files}
+        lines = [line for line in vetted.stdout.splitlines() if not line.startswith(("# ", "go: downloading", "\t"))]
+        findings = [line for line in lines if line.removeprefix("./").partition(":")[0] not in exempt]
+        if vetted.returncode and (findings or not lines):
+            yield "\n".join([f"go vet: in {directory}:", *findings])
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--release", default=RELEASE, metavar="COMMIT", help="whose files are exempt (%(default)s)")
+    release = parser.parse_args().release
+    if run("git", "cat-file", "-e", f"{release}^{{commit}}").returncode:
+        sys.exit(f"lint: the commit {release} tells new files from old ones; run `git fetch --unshallow` to get it")
+    os.chdir(run("git", "rev-parse", "--show-toplevel").stdout.strip())
+    os.environ["PATH"] += f"{os.pathsep}{CACHE / 'go/bin'}"
+    files = new_files(release)
+    counts, findings = [], list[str]()
+    for name, lint in {"python": lint_python, "shell": lint_shell, "go": lint_go}.items():
+        own = [path for path in files if language(path) == name]
+        counts.append(f"{len(own)} {name}")
+        if own:
+            if subprocess.run([SCRIPTS / "setup.sh", "lint-go" if name == "go" else "lint"]).returncode:
+                return 1
+            findings += lint(own)
+    print(*findings, f"lint: {len(findings)} failed checks in new files ({', '.join(counts)})", sep="\n")
+    return 1 if findings else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
