@@ -41,7 +41,7 @@ scripts/configure-cargo.sh "$(CARGO_TARGET_DIR)"
 . scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
 endef
 
-.PHONY: help setup demo test store-demo store-test test-all conformance machines vm network ingress opensearch s3 trial patroni move back compose helm kubeadm kube-storage lint compat store bench-store large build pgo dist distcheck verify fix proof performance fuzz
+.PHONY: help setup demo test store-demo store-test test-all test-parts conformance machines vm network ingress opensearch s3 trial patroni move back compose helm kubeadm kube-storage lint compat store bench-store large build pgo dist distcheck verify fix proof performance fuzz
 
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
@@ -68,8 +68,17 @@ store-test: ## the tests of the store and its chaos suite; builds no Kubernetes.
 setup: ## install the build's tools and build RocksDB, for plain cargo and rust-analyzer
 	@$(call prepare,build,debug)
 
-test-all: ## `make test` with further seeds, and the long comparisons with other programs
-	@$(MAKE) --no-print-directory test ARGS="--all $(ARGS)"
+test-all: ## `make test`, then each part with the further tests and seeds; PARTS=names runs some, ARGS=--resume the rest
+	@[ -z "$(TEST)" ] || exec $(MAKE) --no-print-directory test
+	failed=
+	for part in $(or $(PARTS),test $$(sed -n 's/^\[part\.\([A-Za-z0-9_-]*\)\]$$/\1/p' scripts/runner/parts.toml)); do
+		echo "make: part $$part"
+		$(MAKE) --no-print-directory test ARGS="$$([ $$part = test ] || echo --part=$$part) $(ARGS)" || failed+=" $$part"
+	done
+	[ -z "$$failed" ] || { echo "make: these parts did not pass:$$failed" >&2; exit 1; }
+
+test-parts: ## list the parts of `make test-all`, and those that your changes call for; ARGS=--since=COMMIT
+	@scripts/test.py --list-parts $(ARGS)
 
 conformance: ## mixes of our components and upstream's, then our cases for Kubernetes' conformance list, as root; MIXES=names or CLUSTERS=ours runs some
 	@if [ -n "$(MIXES)" ] || [ -z "$(CLUSTERS)" ]; then
@@ -166,8 +175,9 @@ kube-storage: ## the storage layer and watch cache of k8s.io/apiserver 0.37 on t
 	scripts/go-build.sh cli/store/tests/kubernetes-storage "$$built/kubernetes-storage"
 	"$$built/kubernetes-storage" -store "$$built/debug/etcd" -test.v -test.timeout=30m $(ARGS)
 
-lint: ## rustfmt's check and clippy, tests included
+lint: ## rustfmt's check and clippy, tests included; ruff, mypy, shellcheck, gofmt and go vet for new files
 	@$(call prepare,build,debug)
+	scripts/lint_scripts.py
 	scripts/lint.sh --locked --workspace
 
 compat: ## check every library's public API against the releases, with cargo-semver-checks
@@ -230,6 +240,7 @@ distcheck: ## install and run what `make dist` wrote, and `cargo install`, as ro
 
 verify: ## what a change must pass: format, lints, documentation, tests and tidy; changes no source file
 	@$(call prepare,test,debug)
+	scripts/lint_scripts.py
 	scripts/lint.sh --locked --workspace
 	scripts/features.py
 	RUSTDOCFLAGS='-D warnings' cargo doc --locked --workspace --no-deps --document-private-items

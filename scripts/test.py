@@ -18,7 +18,7 @@ import sys
 import time
 from pathlib import Path
 
-from runner import selection
+from runner import costs, meter, parts, selection
 from runner.passes import Passes
 
 CORES = len(os.sched_getaffinity(0))
@@ -32,42 +32,14 @@ REPEATED_LINES, REPEATED_WIDTH = 40, 600
 REPORTED_JOBS = 15
 
 # The patterns below match a job's name: `DIRECTORY:TARGET`, followed by the test's name if the job is a single test.
-# Binaries whose tests each start their own servers. Each of these tests gets a process.
-SPLIT = r"^(cli:integration|cli/store:(process|cluster))$"
+# Binaries whose tests each start or simulate their own servers. Each of these tests gets a process.
+SPLIT = r"^(cli:integration|cli/store:(process|cluster)|chaos-tests(/plane/sim)?:simulation)$"
 # Whole Kubernetes clusters. Their load comes in bursts that BUSY_MAX does not foresee, so at most one runs per core.
 CLUSTERS = r"^cli:integration (swap|upstream|differential|kubectl|dashboard|dev::network|chaos_kubeconfig)::"
 # They read Rust sources, such as examples, so any change of those ends their pass.
 READS_RUST = r"^(tidy:|cli:integration$)"
-# Long jobs start first, in this order, so that none is left to run alone at the end.
-LONG = [
-    r" swap::the_script",
-    r" (upstream::upstream_s_(controllers|kubelet)|dev::network)",
-    CLUSTERS,
-    r" (smoke::|failover::|manual::|kubernetes::|etcdctl::etcdctl_check_perf|chaos_controller::)",
-    r"^\S+$",
-    r" (conformance|etcdctl|informers|power|demo|chaos)::",
-]
-# Left to `make test-all`: long comparisons with other programs. Each names the test that covers its feature in every run,
-# after its binary if that is another one.
-EXTENDED = {
-    "kubernetes::kube_rs_": "kubernetes::python_s_client",
-    "kubernetes::client_go_": "kubernetes::python_s_client",
-    "chaos_controller::a_kubebuilder_project": "chaos_controller::a_built_in_controller",
-    "chaos_controller::the_example_operators": "chaos_controller::a_built_in_controller",
-    "chaos_kubeconfig::healthy::": "chaos_kubeconfig::cluster_passes",
-    "upstream::upstream_s_controllers": "swap::the_script",
-    "dev::federation::upstreams_control_plane": "dev::federation::nine_replicas",
-    "dev::federation::edits_cost_no_claim": "dev::federation::claims_services_orphans",
-    "dev::federation::restarts_replace_nothing": "dev::federation::claims_services_orphans",
-    "clients::python_s_etcd3": "clients::the_etcd_client_crate_works_with_fairlead",
-    "etcdctl::etcdctl_check_perf": "etcdctl::etcdctl_says_the_same_of_keys",
-    "etcdctl::etcd_can_play": "etcdctl::etcdctl_says_the_same_of_keys",
-    "conformance::etcd_answers": "conformance::fairlead_answers",
-    "chaos_endpoints::etcd_passes": "chaos_endpoints::our_store_passes",
-    "chaos_endpoints::broken::no_broken_kind": "chaos_endpoints::broken::short_run",
-    "migration::kubernetes::": "cli/store:process migration::directories::",
-    "manual::a_rolling_restart": "manual::a_server_and_two_agents",
-}
+# Long jobs start first, so that none is left to run alone at the end. This stands in for a job without a recorded cost.
+UNKNOWN_COST = costs.Cost(cpu=0, wall=30)
 
 
 class Job:
@@ -77,6 +49,7 @@ class Job:
         self.name, self.command, self.directory, self.niceness = name, command, directory, niceness
         self.process = self.log = self.started = self.error = None
         self.wall = self.cpu = 0.0
+        self.meter = meter.Meter()
 
     def start(self, logs):
         self.log = logs / (re.sub(r"\W+", "-", self.name)[:200] + ".log")
@@ -90,9 +63,8 @@ class Job:
             os.setpgid(0, 0)
             os.nice(self.niceness)
 
-        self.process = subprocess.Popen(
-            self.command, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, preexec_fn=prepare
-        )
+        streams = {"stdin": subprocess.DEVNULL, "stdout": stdout, "stderr": stderr}
+        self.process = self.meter.start(lambda: subprocess.Popen(self.command, cwd=self.directory, preexec_fn=prepare, **streams))
 
     def has_exited(self):
         if self.process.returncode is not None:
@@ -101,7 +73,7 @@ class Job:
         pid, status, usage = os.wait4(self.process.pid, os.WNOHANG)
         if pid:
             code = self.process.returncode = os.waitstatus_to_exitcode(status)
-            self.cpu = usage.ru_utime + usage.ru_stime
+            self.cpu = self.meter.stop() or usage.ru_utime + usage.ru_stime
             if code and not self.error:
                 self.error = f"exit status {code}" if code > 0 else f"killed by signal {-code}"
         return bool(pid)
@@ -214,8 +186,17 @@ class Run:
         self.metadata = metadata = json.loads(subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"]))
         self.options, self.root, self.started = options, metadata["workspace_root"], time.monotonic()
         self.logs = new_log_directory(Path(metadata["target_directory"], "test-logs"))
-        self.passes, self.passed_before = Passes(Path(metadata["target_directory"], "test-passes"), self.root), 0
+        self.name = options.part or costs.QUICK
+        self.passes, self.passed_before = Passes(Path(metadata["target_directory"], "test-passes", self.name), self.root), 0
+        self.parts, self.costs = parts.Parts(Path(self.root)), costs.Costs(Path(self.root, costs.FILE))
+        self.part = self.parts.by_name.get(options.part)
+        if options.part and not self.part:
+            raise selection.NoMatch(f"there is no part {options.part}; the parts are: {' '.join(self.parts.by_name)}")
+        unknown = self.parts.binaries() - {target.name for target in selection.all_targets(metadata)}
+        self.mistakes = [f"{parts.FILE}: there is no binary {name}" for name in sorted(unknown)]
         targets = selection.select(metadata, options.package, options.only, options.filter)
+        if self.part:
+            targets = [target for target in targets if target.name in map(parts.binary_of, self.part.patterns())]
         self.unbuilt = {target.name for target in targets if target.kind != "doc"}
         self.left_out, self.held = [], []
         # The path of each package's programs, once they are built.
@@ -243,6 +224,7 @@ class Run:
             yield from self.unless_passed(job)
         if self.options.lint:
             yield Job("lint", ["scripts/lint.sh", "--workspace", *self.options.cargo], self.root, LOW_PRIORITY)
+            yield Job("lint of scripts", ["scripts/lint_scripts.py"], self.root, LOW_PRIORITY)
             yield Job("features", ["scripts/features.py"], self.root, LOW_PRIORITY)
 
     def unless_passed(self, job):
@@ -270,34 +252,34 @@ class Run:
         if name not in self.unbuilt:
             return
         self.unbuilt.remove(name)
-        directory, jobs = Path(binary["manifest_path"]).parent, {name: self.options.filter}
-        if re.search(SPLIT, name):
-            listed = subprocess.check_output([program, "--list", *self.options.filter], cwd=directory, text=True)
-            flags = [word for word in self.options.filter if word in ("--nocapture", "--ignored", "--include-ignored")]
-            tests = self.choose(re.findall(r"^(.*): test$", listed, re.M))
-            jobs = {f"{name} {test}": [*flags, "--exact", test] for test in tests}
+        directory = Path(binary["manifest_path"]).parent
+        jobs = self.jobs_of(name, program, directory)
         is_unit = binary["target"]["kind"] != ["test"]
         for job_name, arguments in jobs.items():
             job = Tests(job_name, [program, "--show-output", *arguments], directory)
             job.key = self.passes.key(job.command, [program, *programs], bool(re.search(READS_RUST, name)))
             job.is_late = is_unit == self.options.units_last
             self.waiting += self.unless_passed(job)
-        self.waiting.sort(key=lambda job: [job.is_late, *(not re.search(pattern, job.name) for pattern in LONG)])
+        recorded = self.costs.of(self.name)
+        self.waiting.sort(key=lambda job: (job.is_late, -recorded.get(job.name, UNKNOWN_COST).wall))
 
-    def choose(self, tests):
-        """Leaves out a binary's extended tests, but none whose substitute has gone."""
-        if not self.options.is_quick:
-            return tests
-
-        def exists(substitute):
-            binary, _, prefix = substitute.rpartition(" ")
-            if binary:
-                return bool(selection.select(self.metadata, [], [binary], [prefix]))
-            return any(test.startswith(prefix) for test in tests)
-
-        covered = tuple(name for name, substitute in EXTENDED.items() if exists(substitute))
-        self.left_out += [test for test in tests if test.startswith(covered)]
-        return [test for test in tests if not test.startswith(covered)]
+    def jobs_of(self, binary, program, directory):
+        """The names of a binary's jobs, each with its arguments."""
+        is_split, words = self.part or re.search(SPLIT, binary), self.options.filter
+        if not is_split and binary not in self.parts.binaries():
+            return {binary: words}
+        listed = subprocess.check_output([program, "--list", *words], cwd=directory, text=True)
+        tests = re.findall(r"^(.*): test$", listed, re.M)
+        if not words:
+            self.mistakes += self.parts.mistakes(binary, tests)
+        if self.part:
+            tests = parts.matching(self.part.patterns(), binary, tests)
+        moved = parts.matching(self.parts.moved, binary, tests) if self.options.is_quick else []
+        self.left_out += moved
+        if not is_split:
+            return {binary: ["--exact", *(f"--skip={test}" for test in moved)] if moved else words}
+        flags = [word for word in words if word in ("--nocapture", "--ignored", "--include-ignored")]
+        return {f"{binary} {test}": [*flags, "--exact", test] for test in tests if test not in moved}
 
     def advance_steps(self):
         if not self.step and self.steps:
@@ -378,12 +360,18 @@ class Run:
         print_times("binaries by CPU", sorted(binaries.items(), key=lambda row: -sum(job.cpu for job in row[1])))
         print_times("longest jobs", [(job.name, [job]) for job in sorted(tests, key=lambda job: -job.wall)])
         print(f"\nlogs: {self.logs}")
+        self.report_costs(tests)
+        if self.options.is_quick:
+            print(f"`make test-all` runs further seeds and {len(self.left_out)} more tests")
+            print_parts_called_for(self.parts, self.options.since)
         # Failures come last, where a truncated log still has them.
         errors = [job for job in self.finished if job.error]
         for job in errors:
             print(f"\n---- {job.name} ----\n{job.failure()}")
         for job in errors:
             print(f"FAILED {job.name}: {job.error}")
+        for mistake in self.mistakes:
+            print(f"FAILED {mistake}")
         if self.unbuilt:
             print("FAILED: not built:", *sorted(self.unbuilt))
         skipped = sorted(line for job in tests for line in job.skipped)
@@ -393,10 +381,44 @@ class Run:
             print("FAILED: no test matches the selection")
         if self.options.resume:
             print(f"{self.passed_before} of the tests had passed on the same binaries before, and did not run again")
-        if self.options.is_quick:
-            print(f"`make test-all` runs further seeds and {len(self.left_out)} more tests")
         print(*skipped, f"tests: {passed} passed, {failed} failed, {len(skipped)} skipped", sep="\n")
-        return not (errors or is_empty or self.unbuilt)
+        return not (errors or is_empty or self.unbuilt or self.mistakes)
+
+    def report_costs(self, tests):
+        """Compares a whole `make test` with its budget, and records the costs if that was requested."""
+        options = self.options
+        is_whole = not (options.only or options.package or options.filter or self.passed_before or self.unbuilt)
+        measured = {job.name: costs.Cost(job.cpu, job.wall) for job in tests}
+        costs.Costs(self.logs / "costs.tsv").record(self.name, measured, True)
+        if not meter.is_available():
+            print("the CPU times lack daemons and processes in PID namespaces: this user may not call perf_event_open")
+        if is_whole and options.is_quick and self.parts.budget_cpu_seconds:
+            print(*self.costs.compare_with_budget(measured, self.parts.budget_cpu_seconds), sep="\n")
+        if options.record:
+            # What failed or skipped a test has not shown its cost.
+            complete = {job.name: measured[job.name] for job in tests if not (job.error or job.skipped)}
+            earlier = {name: cost for name, cost in self.costs.of(self.name).items() if name in measured}
+            self.costs.record(self.name, earlier | complete, is_whole)
+            print(f"recorded {len(complete)} jobs in {costs.FILE}")
+
+
+def print_parts_called_for(all_parts, since):
+    changed = parts.changed_files(all_parts.root, since)
+    if changed is None:
+        print(f"cannot tell which parts of it the changes call for: git does not know {since or 'this tree'}")
+    elif called := all_parts.called_for(changed):
+        print(*(f"  {path} calls for the part {name}" for name, path in called.items()), sep="\n")
+        print(f"to run them: make test-all PARTS='{' '.join(called)}'")
+    else:
+        print(f"the {len(changed)} changed files call for no part of it")
+
+
+def list_parts(since):
+    root = Path(subprocess.check_output(["cargo", "locate-project", "--workspace", "--message-format=plain"], text=True)).parent
+    all_parts, recorded = parts.Parts(root), costs.Costs(root / costs.FILE)
+    for name, part in all_parts.by_name.items():
+        print(f"{name:14} {sum(cost.cpu for cost in recorded.of(name).values()) / 60:3.0f} CPU-minutes  {part.about}")
+    print_parts_called_for(all_parts, since)
 
 
 def new_log_directory(parent):
@@ -433,8 +455,10 @@ def print_times(title, rows):
 def set_environment(options):
     if options.is_quick:
         os.environ["FAIRLEAD_QUICK"] = "1"
+    elif options.part:
+        os.environ.pop("FAIRLEAD_QUICK", None)
     # Incremental state pays only where a few tests are built again and again.
-    if not (options.only or options.filter):
+    if not (options.only or options.filter or options.part):
         os.environ["FAIRLEAD_BUILD_ONCE"] = "1"
     # It would replace the wrapper of .cargo/config.toml, which calls it instead.
     if wrapper := os.environ.pop("RUSTC_WRAPPER", None):
@@ -448,15 +472,23 @@ def main():
     parser.add_argument("--only", action="append", default=[], metavar="REGEX", help="binaries to run, such as store:lib, tidy:.* or doc")
     parser.add_argument("--jobs", type=int, default=2 * CORES, help="the most test processes at once (%(default)s)")
     parser.add_argument("--timeout", type=float, default="inf", metavar="SECONDS", help="the time limit of a test process")
-    parser.add_argument("--all", action="store_true", help="also the extended tests and further seeds; a filter implies it")
-    parser.add_argument("--lint", action="store_true", help="run scripts/lint.sh and scripts/features.py beside the last tests")
+    parser.add_argument("--all", action="store_true", help="also the tests and seeds of all parts; a filter implies it")
+    parser.add_argument("--part", metavar="NAME", help=f"only this part of {parts.FILE}")
+    parser.add_argument("--list-parts", action="store_true", help="list the parts, and those that the changed files call for")
+    parser.add_argument("--since", metavar="COMMIT", help="what counts as unchanged (the branch's upstream, or else HEAD)")
+    parser.add_argument("--record", action="store_true", help=f"write what each job has cost into {costs.FILE}")
+    parser.add_argument("--lint", action="store_true", help="run the lints and scripts/features.py beside the last tests")
     parser.add_argument("--resume", action="store_true", help="leave out what has passed on the same binaries")
     parser.add_argument("--units-last", action="store_true", help="build the unit tests beside the others, which shortens a full run")
     parser.add_argument("filter", nargs="*", help="libtest's filters, after --")
     options = parser.parse_args()
     if options.jobs < 1:
         parser.error("--jobs must be at least 1")
-    options.is_quick = not (options.all or options.filter)
+    if options.list_parts:
+        return list_parts(options.since)
+    if options.record and (options.all or options.filter or not meter.is_available()):
+        parser.error("--record takes neither --all nor a filter, and needs perf_event_open, which Debian allows only to root")
+    options.is_quick = not (options.all or options.filter or options.part)
     set_environment(options)
     sys.stdout.reconfigure(line_buffering=True)
     try:

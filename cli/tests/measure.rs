@@ -45,10 +45,7 @@ async fn a_short_run_has_sane_figures_of_both_targets() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_short_run_has_sane_figures_of_an_apiserver_and_leaves_none_behind() -> anyhow::Result<()> {
     let targets = vec![Target::find("kube", Path::new("no cache is needed"))?];
-    let mut workloads = workload::chosen(&[], &targets)?;
-    if std::env::var_os("FAIRLEAD_QUICK").is_some() {
-        workloads.drain(1..workloads.len() - 1);
-    }
+    let workloads = workload::chosen(&[], &targets)?;
     let options = Options {
         workloads,
         repetitions: 1,

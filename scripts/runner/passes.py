@@ -11,9 +11,9 @@ import re
 from pathlib import Path
 
 # Written by builds and tests, and read by none.
-IGNORED = {".git", "target", "bin", "corpus", "artifacts", "__pycache__", "local.toml"}
+IGNORED = {".git", "target", "bin", "corpus", "artifacts", "__pycache__", "local.toml", "costs.tsv"}
 # They describe the command line, the terminal or the build, and no test's result depends on them.
-IGNORED_VARIABLES = r"ARGS|TEST|MAKE.*|MFLAGS|(OLD)?PWD|SHLVL|TERM|COLUMNS|LINES|SSH_.*|FAIRLEAD_(BUILD_ONCE|RUSTC_WRAPPER)"
+IGNORED_VARIABLES = r"ARGS|TEST|PARTS|MAKE.*|MFLAGS|(OLD)?PWD|SHLVL|TERM|COLUMNS|LINES|SSH_.*|FAIRLEAD_(BUILD_ONCE|RUSTC_WRAPPER)"
 
 
 def digest(value):

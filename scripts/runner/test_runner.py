@@ -9,6 +9,8 @@ import time
 import unittest
 from pathlib import Path
 
+from runner import meter
+
 RUNNER = Path(__file__).resolve().parent.parent / "test.py"
 TEST = """
 #[test]
@@ -26,6 +28,14 @@ fn NAME() {
         println!("skipped: as ordered");
     }
 }
+"""
+PARTS = """
+budget_cpu_seconds = {budget}
+[part.slow]
+about = "the slow ones"
+paths = ["a/tests/*"]
+moved = {{ "{moved}" = "{substitute}" }}
+sampled = {{ "b:lib beta" = "b/src/lib.rs" }}
 """
 ALL = ["alpha", "beta", "gamma"]
 
@@ -106,6 +116,54 @@ class Runner(unittest.TestCase):
         (self.outside / "beta").write_text("skip")
         self.check([], 1, ALL)
         self.check(["--resume"], 1, ["alpha", "beta"], "tests: 1 passed, 1 failed, 1 skipped")
+
+    def define_part(self, moved="a:long gam", substitute="a:lib alpha", budget=1000):
+        (self.tree / "scripts/runner").mkdir(parents=True, exist_ok=True)
+        (self.tree / "scripts/runner/parts.toml").write_text(PARTS.format(moved=moved, substitute=substitute, budget=budget))
+
+    def test_a_part_has_the_moved_and_the_sampled_tests_and_resumes(self):
+        self.define_part()
+        self.check([], 0, ["alpha", "beta"], "further seeds and 1 more tests")
+        self.check(["--part=slow"], 0, ["beta", "gamma"])
+        self.check(["--part=slow", "--resume"], 0, [])
+        self.check(["--resume"], 0, [])
+        self.check(["--all"], 0, ALL)
+        self.check(["--part=fast"], 1, [], "the parts are: slow")
+
+    def test_a_test_cannot_leave_without_a_substitute_that_stays(self):
+        for substitute in "a:lib gone", "a:long gamma", "c:lib alpha":
+            self.define_part(substitute=substitute)
+            self.check([], 1, ["alpha", "beta"], "FAILED scripts/runner/parts.toml")
+        self.define_part(moved="a:long renamed")
+        self.check([], 1, ALL, "`a:long renamed` matches no test")
+
+    def test_changed_files_call_for_parts(self):
+        self.define_part()
+        for command in "init -q", "add .", "-c user.name=test -c user.email=test@example.com commit -qm first":
+            subprocess.check_call(["git", *command.split()], cwd=self.tree)
+        self.append("a/src/lib.rs", "\n")
+        self.check(["--list-parts"], 0, [], "call for no part")
+        self.append("a/tests/new file.txt", "")
+        self.check(["--list-parts"], 0, [], "a/tests/new file.txt calls for the part slow")
+        self.check(["--list-parts", "--since=nothing"], 0, [], "git does not know nothing")
+
+    def test_costs_change_only_on_request_and_order_the_jobs_and_the_budget_only_warns(self):
+        self.define_part(budget=0.0001)
+        costs = self.tree / "scripts/runner/costs.tsv"
+        self.check([], 0, ["alpha", "beta"], "warning: the tests used")
+        self.assertFalse(costs.exists())
+        if not meter.is_available():
+            return self.check(["--record"], 2, [], "perf_event_open")
+        self.check(["--record"], 0, ["alpha", "beta"])
+        self.check(["--record", "--part=slow"], 0, ["beta", "gamma"])
+        rows = [line.split("\t") for line in costs.read_text().splitlines()[1:]]
+        self.assertLessEqual({("slow", "a:long gamma"), ("test", "a:lib")}, {(row[0], row[3]) for row in rows})
+        self.check(["--resume"], 0, [])
+        self.append("a/tests/long.rs", TEST.replace("NAME", "gamut"))
+        for first, wall in ("gamma", 0), ("gamut", 9):
+            costs.write_text(f"header\nslow\t0\t5\ta:long gamma\nslow\t0\t{wall}\ta:long gamut\n")
+            self.check(["--part=slow", "--only=a:long"], 0, ["gamma", "gamut"])
+            self.assertEqual(self.ran()[0], first)
 
     def test_only_the_selected_binaries_are_built(self):
         self.append("b/src/lib.rs", "does not compile\n")

@@ -1,9 +1,10 @@
-//! Checks of the build itself: what a release contains, and the test runner.
+//! Checks of the build itself: what a release contains, the test runner and the lint.
 
 use std::process::Command;
 
 /// Features that only tests may have.
 const TEST_FEATURES: [&str; 3] = ["failpoints", "planted", "test-util"];
+const RUNNER_TESTS: &str = "-B -m unittest discover --start-directory=scripts/runner --top-level-directory=scripts";
 
 #[track_caller]
 fn run(program: &str, arguments: &str) -> String {
@@ -30,5 +31,23 @@ fn no_release_has_a_feature_for_tests() {
 
 #[test]
 fn the_test_runner_selects_and_resumes() {
-    run("python3", "-B -m unittest discover --start-directory=scripts/runner --top-level-directory=scripts");
+    run("python3", &format!("{RUNNER_TESTS} --pattern=test_runner.py"));
+}
+
+#[test]
+fn the_test_runner_has_a_meter_and_consistent_parts() {
+    run("python3", &format!("{RUNNER_TESTS} --pattern=test_parts.py"));
+}
+
+#[test]
+fn the_lint_finds_mistakes_in_new_python_and_shell_files() {
+    run("python3", "-B scripts/tests/test_lint_scripts.py Scripts");
+}
+
+#[test]
+fn the_lint_finds_mistakes_in_new_go_files() {
+    if Command::new("go").arg("version").output().is_err() {
+        return println!("skipped: Go is not installed");
+    }
+    run("python3", "-B scripts/tests/test_lint_scripts.py Go");
 }

@@ -1,7 +1,7 @@
 //! Gives every number, time and quantity of every stored kind its extremes, generated from the schema. The server must either
 //! reject the value with a 4xx, or keep the object readable in every form through an update and its deletion.
 //!
-//! `make test` tries each field of each type in one place. With `FAIRLEAD_PROOF`, it is tried wherever the type occurs.
+//! `make test-all` tries each field of each type in one place. With `FAIRLEAD_PROOF`, it is tried wherever the type occurs.
 
 use std::collections::HashSet;
 

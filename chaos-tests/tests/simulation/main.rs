@@ -1,4 +1,4 @@
-//! Simulated runs: two seeds of 20,000 steps for `make test`, ten for `make test-all`,
+//! Simulated runs: one seed of 20,000 steps for `make test`, ten for `make test-all`,
 //! two thousand for `make proof`, and every seed that once failed.
 //!
 //! A seed that fails says how to repeat it; `FAIRLEAD_SEEDS=17` or `17..20` chooses seeds, and `FAIRLEAD_KEEP=folder` keeps
@@ -24,7 +24,7 @@ use fairlead_chaos_tests::simulation::{Plan, STEPS, run};
 use serde::Deserialize;
 use tempfile::TempDir;
 
-const SEEDS_QUICK: Range<u64> = 1..3;
+const SEEDS_QUICK: Range<u64> = 1..2;
 const SEEDS_TEST: Range<u64> = 1..11;
 const SEEDS_PROOF: Range<u64> = 1..2_001;
 /// Long enough for elections, snapshots, cuts of power and what comes after them.

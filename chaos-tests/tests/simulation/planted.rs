@@ -7,7 +7,7 @@ use fairlead_chaos_tests::fault::{Sickness, Victims};
 use fairlead_chaos_tests::simulation::{Blow, Plan, Strike, Whom, run, run_with_bug};
 use fairlead_store::planted::AnyBug;
 
-use super::{Folder, complaint, is_quick, matrix, operations, uneven};
+use super::{Folder, complaint, matrix, operations, uneven};
 
 /// A bug and how it is looked for.
 struct Hunt {
@@ -17,8 +17,6 @@ struct Hunt {
     plan: fn(u64) -> Plan,
 }
 
-/// `make test` looks for one bug each in durability, reads, watches and leadership.
-const QUICK: [&str; 4] = ["M-01", "M-03", "M-05", "sick-leader-stays"];
 const SEEDS_MAX: u64 = 8;
 const STEPS: u64 = 12_000;
 
@@ -120,7 +118,7 @@ fn every_planted_bug_is_found() {
     let only = std::env::var("FAIRLEAD_PLANTED").ok();
     let mut missed = Vec::new();
     let mut took = Vec::new();
-    let is_chosen = |name| only.as_deref().map_or(!is_quick() || QUICK.contains(&name), |only| only == name);
+    let is_chosen = |name| only.as_deref().is_none_or(|only| only == name);
     for it in HUNTS.iter().filter(|it| is_chosen(it.name)) {
         match hunt(it, &folder) {
             Some((seed, found, seconds)) => {

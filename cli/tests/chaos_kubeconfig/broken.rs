@@ -1,6 +1,6 @@
 //! Breaks each kind of request in turn, by errors and by silence, and requires that the run names it and does not pass.
 //!
-//! `make test` runs one cell with short bounds. `FAIRLEAD_PROOF=1` runs all with the default flags.
+//! `make test-all` runs one cell with short bounds. `FAIRLEAD_PROOF=1` runs all with the default flags.
 
 use std::time::Duration;
 

@@ -23,8 +23,8 @@ use cluster::Cluster;
 use player::Player;
 
 const TRANSCRIPTS: [&str; 9] = ["apply", "change", "cluster", "create", "custom", "delete", "describe", "get", "pond"];
-/// `make test` plays these, on our store only.
-const QUICK: &str = "apply,custom,delete,get";
+/// `make test` plays this one, on our store only.
+const QUICK: &str = "apply";
 
 fn is_quick() -> bool {
     std::env::var_os("FAIRLEAD_QUICK").is_some()

@@ -10,8 +10,7 @@
 set -uo pipefail
 : "${KUBECONFIG:?}" "${FAIRLEAD_BIN:?}" "${IMAGE:=localhost:1/busybox:1}" "${PATIENCE:=120}"
 AT_ONCE=12
-QUICK='example|healthy|bad_input|own_rights|plugin|node_selector|secret_key|pod_security|liveness_port|policy_port|i_finished_user'
-QUICK+='|released|memory_unit|script_mode|loopback|rate_limit|job_in_service|two_bad_images|init_waits|alone_cordoned_volume'
+QUICK='example|healthy|bad_input|own_rights|released'
 # The command of a container that serves / on port 8080.
 SERVE='command: [httpd, -f, -p, "8080", -h, /var]'
 work=$(mktemp -d)

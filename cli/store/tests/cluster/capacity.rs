@@ -1,6 +1,6 @@
 //! Many keys: how long a member needs from kill -9 to serving, and that its memory does not grow with the keys.
 //!
-//! `make test` does it with a few keys and asserts that nothing is lost. `make proof` does it with 1 M and 10 M keys of 256 B,
+//! `make test-all` does it with a few keys and asserts that nothing is lost. `make proof` does it with 1 M and 10 M keys of 256 B,
 //! asserts [`READY_MAX`], [`GROWTH_BYTES_MAX`] and [`REPLAY_BYTES_MAX`], and shows a real etcd at 1 M. `CAPACITY_KEYS` gives
 //! another upper size, and leaves etcd out. One member: it has nobody to be caught up by.
 //!

@@ -1,6 +1,6 @@
 //! Fail-over: the longest time in which no put succeeds while the leader is killed, paused or cut off for five seconds.
 //!
-//! `make test` does each fault once, on ours, and asserts what must hold whatever the machine's speed: writes go on while
+//! `make test-all` does each fault once, on ours, and asserts what must hold whatever the machine's speed: writes go on while
 //! the fault lasts (a majority is whole), and every acknowledged put is there afterwards. `make proof` does five
 //! runs of each beside a real etcd and prints the gaps.
 

@@ -20,6 +20,7 @@ mod migration;
 mod node;
 mod pki;
 mod pod;
+mod profile;
 mod races;
 mod released;
 mod released_archive;
