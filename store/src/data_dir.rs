@@ -16,6 +16,7 @@
 pub(crate) mod identity;
 pub(crate) mod log_dir;
 mod occupant;
+pub(crate) mod problem;
 
 use std::fs::{self, File};
 use std::io;
@@ -24,12 +25,11 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::config::{Config, Invalid};
-use crate::engine::rocks::DAMAGE_NOTE;
-use crate::integrity::{self, Part, Problem, Reading};
+pub(crate) use crate::files::is_present;
 use crate::member::{cluster_id, member_id};
-use crate::raft::Joined;
 
 pub use occupant::{Occupant, has_log, occupant};
+use problem::{Part, Problem};
 
 /// The form of IDENTITY that this binary writes.
 pub(crate) const FORMAT: u32 = 1;
@@ -99,6 +99,13 @@ pub struct Identity {
     pub name: String,
     /// `--initial-cluster-token`.
     pub token: String,
+}
+
+/// The ids that the cluster has for this member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Joined {
+    pub(crate) cluster: u64,
+    pub(crate) member: u64,
 }
 
 /// An opened data directory.
@@ -217,27 +224,6 @@ impl DataDir {
         Ok(DataDir { identity, fresh, log, state, snap, member, has_checksum, _lock: lock, log_lock })
     }
 
-    /// Locks the directory for a start, and writes to an existing one only once [`integrity`] has accepted it. Blocks.
-    pub(crate) fn open_checked(
-        config: &Config,
-        incarnation: u64,
-        joined: Option<Joined>,
-        reading: &Reading,
-    ) -> Result<DataDir, Error> {
-        let (mut dir, wal_dir) = (DataDir::open_joined(config, incarnation, joined)?, config.wal_dir.as_deref());
-        let report = integrity::check_with(&config.data_dir, wal_dir, reading);
-        if let Some(problem) = report.problems.first() {
-            return Err(problem.refusal(&config.data_dir, wal_dir));
-        }
-        report.generation.iter().try_for_each(|generation| unmark(generation, DAMAGE_NOTE))?;
-        dir.prepare(config)?;
-        // A simulated disk keeps no log in that directory.
-        if reading.disk.is_none() {
-            log_dir::claim(&dir.log, &dir.identity);
-        }
-        Ok(dir)
-    }
-
     /// Creates the member that a restore fills. No start accepts it before [`DataDir::finish_creation`].
     pub(crate) fn open_for_restore(config: &Config, incarnation: u64) -> Result<DataDir, Error> {
         config.validate_bootstrap()?;
@@ -263,7 +249,7 @@ impl DataDir {
         Ok(dir)
     }
 
-    fn prepare(&mut self, config: &Config) -> Result<(), Error> {
+    pub(crate) fn prepare(&mut self, config: &Config) -> Result<(), Error> {
         make(&self.log)?;
         if self.log_lock.is_none() {
             self.log_lock = lock_log(&config.data_dir, &self.log)?;
@@ -371,12 +357,6 @@ pub(crate) fn make(path: &Path) -> Result<(), Error> {
     use std::os::unix::fs::DirBuilderExt;
     let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
     made.map_err(|source| Error::Io { operation: "create", path: path.to_owned(), source })
-}
-
-/// Unlike [`Path::exists`], false only if the name is known to be free: an error and a dangling link count as present.
-pub(crate) fn is_present(path: &Path) -> bool {
-    use io::ErrorKind::{NotADirectory, NotFound};
-    !path.symlink_metadata().is_err_and(|error| matches!(error.kind(), NotFound | NotADirectory))
 }
 
 /// Whether `member` has, or may have, files of a Fairlead member.

@@ -14,14 +14,14 @@ use prost::Message;
 use crate::alarm::Alarms;
 use crate::apply::batches::{Batches, Tracked};
 use crate::apply::requests::{self, Requests};
-use crate::apply::{Proposal, decode_header, encode_header, meta};
+use crate::apply::{Proposal, decode_header, encode_header};
 use crate::auth::Auth;
 use crate::engine::mem::MemEngine;
 use crate::engine::{Batch, Engine as _, Family, schema};
 use crate::member::Members;
 use crate::raft::{Lineage, wire};
 use crate::rpc::validate;
-use crate::{lease, log, mvcc, snapshot_file};
+use crate::{lease, log, meta, mvcc, snapshot_file};
 
 /// etcd's default.
 const TXN_OPS_MAX: usize = 128;
@@ -155,12 +155,12 @@ fn load_state(mut script: &[u8]) {
 
 /// A transaction, as a client sends it: decoded, checked, and sent back as it came.
 pub fn txn(data: &[u8]) {
-    let decode = |bytes: &[u8]| crate::apply::txn::decode(Bytes::copy_from_slice(bytes));
+    let decode = |bytes: &[u8]| crate::command::txn::decode(Bytes::copy_from_slice(bytes));
     let Ok(mut request) = decode(data) else { return };
     crate::rpc::kv::request_id::take(&mut request);
     let checked = validate::txn(&request, TXN_OPS_MAX);
     let mut encoded = Vec::new();
-    crate::apply::txn::encode(&request, &mut encoded);
+    crate::command::txn::encode(&request, &mut encoded);
     assert_eq!(encoded, request.encode_to_vec(), "the encoding is prost's");
     let again = decode(&encoded).expect("what was encoded decodes");
     assert_eq!(again, request, "a request survives the round trip");

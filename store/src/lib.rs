@@ -8,6 +8,7 @@ pub mod archive;
 pub mod auth;
 pub mod auto_compaction;
 pub mod backup;
+mod command;
 pub mod config;
 pub mod data_dir;
 pub mod disk;
@@ -15,6 +16,7 @@ pub mod engine;
 #[cfg(feature = "failpoints")]
 pub mod failpoints;
 pub mod fence;
+mod files;
 pub mod formats;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
@@ -23,6 +25,7 @@ pub mod integrity;
 pub mod lease;
 pub mod log;
 pub mod member;
+mod meta;
 pub mod metrics;
 pub mod migration;
 #[cfg(test)]
@@ -33,14 +36,20 @@ mod options;
 pub mod planted;
 pub mod quota;
 pub mod raft;
+mod record;
 pub mod recovery;
 pub mod restore;
 pub mod rpc;
 mod serving;
+mod shell;
 pub mod simulated;
 pub mod snapshot_file;
 mod store;
+mod tasks;
+mod time;
 pub mod watch;
 
+pub use engine::open::rocks_engine;
+pub use log::OpenDisk;
 pub use options::Options;
-pub use store::{Error, OpenDisk, Seams, Store, rocks_engine};
+pub use store::{Error, Seams, Store};

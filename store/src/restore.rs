@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::apply::{meta, requests};
+use crate::apply::requests;
 use crate::config::Config;
 use crate::data_dir::{self, DataDir};
 use crate::engine::{self, Batch, Engine, Family, rocks, schema};
@@ -21,7 +21,10 @@ use crate::member::version;
 use crate::migration::{self, Digest, Progress};
 use crate::raft::{self, OpenEngine};
 use crate::snapshot_file::{self, Scope, Summary};
-use crate::{backup, mvcc};
+use crate::{backup, meta, mvcc};
+
+/// Begins the name of a command's temporary directory. One in a data directory does not count as data.
+pub const SCRATCH_PREFIX: &str = "fairlead-scratch-";
 
 /// Why nothing was restored.
 #[derive(Debug, thiserror::Error)]
@@ -93,7 +96,7 @@ const SET_ASIDE_PREFIXES: [&str; 7] = [
 /// A restore reads little twice, and would only fill a member's cache.
 const BLOCK_CACHE_BYTES: usize = 8 << 20;
 
-/// Like [`rocks_engine`](crate::rocks_engine), with the small cache that a restore needs.
+/// Like [`rocks_engine`](crate::engine::open::rocks_engine), with the small cache that a restore needs.
 #[must_use]
 pub fn engine() -> OpenEngine {
     let config = rocks::Config { block_cache_bytes: BLOCK_CACHE_BYTES, ..rocks::Config::default() };
@@ -187,7 +190,7 @@ fn load(snapshot: &Path, form: Form, engine: &dyn Engine, options: Options) -> R
 /// What a new file system has, and what is left of a data directory without its `member`.
 fn holds_no_data(entry: &fs::DirEntry) -> bool {
     let name = entry.file_name().to_string_lossy().into_owned();
-    name.starts_with(crate::archive::SCRATCH_PREFIX)
+    name.starts_with(SCRATCH_PREFIX)
         || migration::is_original(&name)
         || SET_ASIDE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         || entry.file_name() == "lost+found"

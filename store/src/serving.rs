@@ -10,6 +10,7 @@ use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use crate::archive::Health;
 use crate::config::{ClientPolicy, Config, Url};
 use crate::net::tls::{ExpiryMonitor, Server, Side};
 use crate::net::{self, Extras, Fabric, Listener, Network, Options, Shortcut};
@@ -55,13 +56,17 @@ pub(crate) struct Routes {
 
 impl Routes {
     /// The routes of a member; `raft` is what only other members call.
-    pub(crate) fn new(context: &rpc::Context, raft: Router) -> Result<Routes, String> {
+    pub(crate) fn new(context: &rpc::Context, raft: Router, archive: Arc<Health>) -> Result<Routes, String> {
         let traces = http::Traces::start(context)?;
         let grpc = traces.router(rpc::services(context));
         // On the gRPC port even if HTTP has its own, because that is the one which `--endpoints` names.
         let fence = rpc::fence::routes(context);
-        let clients =
-            http::ClientRouters::new(context, &grpc, traces.router(rpc::routes(context)).merge(fence.clone()));
+        let clients = http::ClientRouters::new(
+            context,
+            &grpc,
+            traces.router(http::client::routes(context)).merge(fence.clone()),
+            archive,
+        );
         Ok(Routes {
             peers: raft.merge(http::router(context)),
             kv: traces.shortcut(rpc::kv_shortcut(context)),

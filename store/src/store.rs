@@ -9,8 +9,6 @@
 //! Promises: whatever fails in `build` says what, why and what to try, and has lost nothing. Does not: read flags, set up
 //! logging, listen for signals.
 
-use std::io;
-use std::path::Path;
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
@@ -26,21 +24,22 @@ use crate::auth::Auth;
 use crate::config::{ClientPolicy, ClusterState, Config, Url};
 use crate::data_dir::{self, DataDir};
 use crate::disk::{self, RESERVE_BYTES_DEFAULT, Reserve};
-use crate::engine::rocks::{self, RocksEngine};
-use crate::fence::prepare::{self, Preparer};
+use crate::engine::open::rocks_engine;
 use crate::integrity::Reading;
 use crate::lease::{self, Lessor};
-use crate::log::{self, Log, RealDisk};
-use crate::member::{announce, cluster_id, corruption};
+use crate::log::{self, Log, OpenDisk, RealDisk};
+use crate::member::cluster_id;
 use crate::metrics::Metrics;
 use crate::mvcc::{self, Mvcc};
 use crate::net::{self, Network};
 use crate::planted::{self, NamedBug};
 use crate::raft::{self, Handle};
 use crate::rpc;
+use crate::rpc::fence::prepare::{self, Preparer};
 use crate::serving::{Listeners, Routes};
+use crate::tasks::{announce, backup, corruption};
 use crate::watch::{self, Hub};
-use crate::{Options, archive, auto_compaction, backup, migration, simulated};
+use crate::{Options, archive, auto_compaction, migration, simulated};
 
 /// How long the tasks may take to end once Raft stops, and the calls that are left to get their errors.
 const DRAIN_MAX: Duration = Duration::from_millis(300);
@@ -107,16 +106,8 @@ struct Rooms {
 }
 
 /// The real seams are shared values, so that a start recognises them and checks their files in read-only mode.
-static ROCKS_ENGINE: LazyLock<raft::OpenEngine> =
-    LazyLock::new(|| Arc::new(|folder| Ok(Arc::new(RocksEngine::open(folder, &rocks::Config::default())?))));
 static REAL_DISK: LazyLock<OpenDisk> =
     LazyLock::new(|| Arc::new(|folder, fsync| Ok(Arc::new(RealDisk::new(folder, fsync)?))));
-
-/// RocksDB in a folder, with this store's settings.
-#[must_use]
-pub fn rocks_engine() -> raft::OpenEngine {
-    Arc::clone(&ROCKS_ENGINE)
-}
 
 /// What a member stands on: replaced where members are simulated.
 pub struct Seams {
@@ -133,9 +124,6 @@ pub struct Seams {
     /// Ends the process when raft or the state is dead. Where it returns, the member must be torn down from outside.
     pub end: raft::End,
 }
-
-/// Opens the disk that holds a folder, with syncs or without.
-pub type OpenDisk = Arc<dyn Fn(&Path, bool) -> io::Result<Arc<dyn log::Disk>> + Send + Sync>;
 
 impl Seams {
     /// Files, RocksDB, the system's randomness, and a process that aborts.
@@ -178,7 +166,7 @@ impl Store {
         let joined = join(&config, &options, &network).await?;
         let reading = Reading {
             disk: (!Arc::ptr_eq(&disk, &REAL_DISK)).then(|| Arc::clone(&disk)),
-            engine: (!Arc::ptr_eq(&engine, &ROCKS_ENGINE)).then(|| Arc::clone(&engine)),
+            engine: (!Arc::ptr_eq(&engine, &rocks_engine())).then(|| Arc::clone(&engine)),
             is_quick: !options.cluster.initial_corrupt_check,
         };
         let (flags, incarnation) = (config.clone(), rng.random());
@@ -217,7 +205,7 @@ impl Store {
         let rooms = (rooms, auth.clone(), reserve.clone());
         let running = raft::start_with(&config, &membership, opened, rooms, outside, stop.clone()).await?;
         let preparer = Arc::new(Preparer::new(&config, membership.incarnation));
-        let extras = rpc::Extras { options, auth, node: Some(running.handle.clone()), preparer, ..Default::default() };
+        let extras = rpc::Extras { options, auth, node: Some(running.handle.clone()), preparer };
         let rooms = Rooms { compactor: mvcc.compactor(), mvcc, hub, tables, reserve };
         let context = context(&config, &running, &rooms, metrics, StdRng::from_rng(&mut rng), &stop, extras);
         Ok(Store { config, membership, running, context, rooms, listeners, stop, _dir: dir })
@@ -243,10 +231,14 @@ impl Store {
     pub async fn run(self, shutdown: CancellationToken) -> Result<(), Error> {
         let Store { config, membership, mut running, context, rooms, mut listeners, stop, _dir } = self;
         let (mut tasks, mut clients): (Tasks, Tasks) = Default::default();
-        let members = rpc::ClusterService::new(context.clone()).peer_routes();
-        let routes = Routes::new(&context, running.peer_routes(&config).into_axum_router().merge(members));
-        let routes = routes.map_err(|reason| Error::Task { what: "setting up the routes", reason })?;
         let archiver = archive::Archiver::start(&context, running.feed(), &config)?;
+        let members = crate::http::peer_routes(&context);
+        let routes = Routes::new(
+            &context,
+            running.peer_routes(&config).into_axum_router().merge(members),
+            Arc::clone(&archiver.health),
+        );
+        let routes = routes.map_err(|reason| Error::Task { what: "setting up the routes", reason })?;
         // Until it has published itself, which comes behind all that was committed before.
         context.hold_reads();
         listeners.serve_peers(&routes, &mut tasks, &stop);
@@ -269,7 +261,7 @@ impl Store {
             listeners.serve_metrics(&routes, &mut tasks, &stop);
             listeners.serve_clients(&routes, &mut clients, &context.stopping().draining);
             tasks.spawn_boxed(rpc::joining::run(context.clone()).map(Ok));
-            tasks.spawn_boxed(announce::publish(config, membership, handle.clone(), context.clone()));
+            tasks.spawn_boxed(announce::publish(config, membership, handle.clone(), context.clone()).map(Ok));
             tasks.spawn_boxed(corruption::run(context.clone(), handle.clone()).map(Ok));
             while let Some(task) = tasks.join_next().await {
                 finished(task)?;
@@ -321,7 +313,7 @@ async fn removal(handle: &Handle) {
 }
 
 /// The ids for a new data directory in a cluster that exists.
-async fn join(config: &Config, options: &Options, network: &Network) -> Result<Option<raft::Joined>, Error> {
+async fn join(config: &Config, options: &Options, network: &Network) -> Result<Option<data_dir::Joined>, Error> {
     if config.initial_cluster_state == ClusterState::New || data_dir::has_member(&config.data_dir) {
         return Ok(None);
     }

@@ -1,5 +1,7 @@
 //! A member that is built and does not run yet.
 
+use std::path::Path;
+
 use super::*;
 
 /// Its first clients were refused as a learner's are, which no client tries again.

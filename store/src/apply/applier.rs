@@ -14,19 +14,18 @@ use bytes::Bytes;
 use fairlead_proto::served::etcdserverpb as pb;
 
 use super::batches::{Batches, Tracked};
-use super::command::{self, BatchId, Command};
-use super::outcome::{Applied, Outcome, Refusal};
 use super::proposal::{Answer, Proposal, Reply};
 use super::requests::{self, Attempt, Kept, Requests};
 use super::stopwatch::Stopwatch;
 use super::tally::{self, Tally};
-use super::{entry, meta};
+use super::{entry, fence};
 use crate::alarm::{self, Alarms};
 use crate::auth::{self, Auth, Identity};
+use crate::command::{self, Applied, BatchId, Command, Outcome, Refusal};
 use crate::engine::{self, Batch, Engine, Family};
-use crate::fence;
 use crate::lease::{self, Lessor};
 use crate::member::{self, Members, version};
+use crate::meta;
 use crate::metrics::Metrics;
 use crate::mvcc::{self, Group, Mvcc, Writer};
 use crate::planted::{self, NamedBug};
@@ -121,12 +120,6 @@ fn loaded<'a>(batches: &'a mut Option<Batches>, group: &Group<'_>) -> Result<&'a
         Some(batches) => batches,
         unloaded => unloaded.insert(Batches::load(group.view().snapshot())?),
     })
-}
-
-impl crate::rpc::Leases for Tables {
-    fn ids_by_expiry(&self) -> Vec<i64> {
-        self.lessor.lock().expect("no holder panics").ids_by_expiry()
-    }
 }
 
 /// One entry's answers, for the member that proposed it.

@@ -13,16 +13,15 @@ use std::ops::ControlFlow;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
-use super::command::{BatchId, decode_header, encode_header};
 use super::stamp::commands_length;
+use crate::command::{BatchId, decode_header, encode_header};
 use crate::engine::{self, Batch, Direction, Family, Snapshot};
+pub(crate) use crate::meta::BATCHES as TABLE;
 use crate::planted::{self, NamedBug};
 
 /// Processes in the table. One more evicts the one that has been idle longest. Changing it needs a new cluster version.
 const PROCESSES_MAX: usize = 1_024;
 
-/// Front of the table's keys. A member id and a boot number follow.
-pub(crate) const TABLE: &[u8] = b"batch/";
 /// Key of the highest log index at which a batch of an evicted process was applied, u64.
 const HORIZON: &[u8] = b"batch/horizon";
 const TABLE_END: &[u8] = b"batch0";

@@ -8,8 +8,8 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::batches::Tracked;
-use super::command::{self, BatchId, decode_header, encode_header};
 use super::proposal::Proposal;
+use crate::command::{self, BatchId, decode_header, encode_header};
 use crate::member::version;
 
 /// The kind and the length of the record.

@@ -5,12 +5,13 @@
 use bytes::Bytes;
 
 use super::batches::{Batches, Tracked};
-use super::command::{Command, Error, decode_header};
+use super::fence;
 use super::proposal::Proposal;
 use super::requests::{Attempt, Kept, Requests};
 use crate::auth::{Auth, Identity};
+use crate::command::{Command, Error, decode_header};
 use crate::engine::Batch;
-use crate::fence::{self, Fence};
+use crate::fence::Fence;
 
 /// One request of a log entry.
 #[derive(Clone, Debug, PartialEq)]

@@ -2,20 +2,22 @@
 
 mod applier;
 pub(crate) mod batches;
-mod command;
 pub(crate) mod entry;
+pub(crate) mod fence;
 mod log_reader;
-pub(crate) mod meta;
-mod outcome;
+mod offline;
 mod proposal;
 pub(crate) mod requests;
 pub(crate) mod stamp;
 mod stopwatch;
 mod tally;
-pub(crate) mod txn;
 
 pub use applier::{Answers, Applier, Applying, Error, Published, Tables};
-pub use command::{BatchId, Command, Error as CommandError, HEADER_BYTES, VERSION, decode_header, encode_header};
 pub use log_reader::{LogReader, Logged};
-pub use outcome::{Applied, Outcome, Refusal};
+pub(crate) use offline::offline_applier;
 pub(crate) use proposal::{Answer, Proposal, Reply};
+
+pub use crate::command::{
+    Applied, BatchId, Command, Error as CommandError, HEADER_BYTES, Outcome, Refusal, VERSION, decode_header,
+    encode_header,
+};

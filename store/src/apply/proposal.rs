@@ -7,11 +7,9 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
 
-use super::command::{Command, Error};
-use super::outcome::{Applied, Outcome, Refusal};
 use super::requests::{RequestId, Skipped};
-use super::txn;
 use crate::auth::Identity;
+use crate::command::{Applied, Command, Error, Outcome, Refusal, txn};
 use crate::fence::Fence;
 use crate::member::version;
 use crate::{auth, member};

@@ -13,8 +13,8 @@ use pb::response_op::Response;
 use prost::Message;
 use sha2::{Digest, Sha256};
 
-use super::outcome::{Outcome, Refusal};
 use crate::auth::Identity;
+use crate::command::{Outcome, Refusal};
 use crate::engine::{self, Batch, Direction, Family, Snapshot};
 use crate::planted::{self, NamedBug};
 

@@ -7,7 +7,7 @@
 use bytes::{Buf as _, Bytes};
 
 use super::decode_header;
-use crate::archive::Time;
+use crate::time::Time;
 
 /// The kind and the length of the record.
 const HEAD: [u8; 5] = [16, 0, 0, 0, 24];

@@ -11,8 +11,7 @@ use pb::request_op::Request;
 use pb::response_op::Response;
 use prometheus::{Histogram, HistogramVec, IntCounter, IntGauge};
 
-use super::command::Command;
-use super::outcome::{Outcome, Refusal};
+use crate::command::{Command, Outcome, Refusal};
 use crate::metrics::Metrics;
 
 /// etcd's names of what it applies, as the label `op` has them.

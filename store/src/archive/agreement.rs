@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::Time;
-use super::clock::{SKEW_MAX, majority_offset};
 use super::record::Retention;
 use crate::Options;
+use crate::time::clock::{SKEW_MAX, majority_offset};
 
 /// The path of the peer port that has a member's [`Wishes`] and its time.
 pub(crate) const WISHES_PATH: &str = "/members/archive";

@@ -66,7 +66,7 @@ impl Backups {
             // As with scheduled backups, young data does not wait for the interval.
             None => {
                 let data_age = between(record.backups.first().map_or(0, |it| it.running), record.backed_up).as_secs();
-                let is_early = age >= backup::early_gap(newest.revision, newest.bytes, data_age);
+                let is_early = age >= crate::tasks::backup::early_gap(newest.revision, newest.bytes, data_age);
                 newest.end < record.newest_end() || (is_early && member.host.status().revision != newest.revision)
             }
         };

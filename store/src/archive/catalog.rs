@@ -4,9 +4,9 @@ use std::io;
 
 use fairlead_destination::Destination;
 
-use super::clock::JUMP_MIN;
 use super::record::{Published, Record};
 use super::{Point, Range, Time, audit};
+use crate::time::clock::JUMP_MIN;
 
 pub(super) const TIMELINE_PREFIX: &str = "timeline-";
 

@@ -11,12 +11,13 @@ use tempfile::NamedTempFile;
 
 use super::agreement::{Vote, WISHES_PATH};
 use super::record::Owner;
-use super::{Clock, Time, restored};
+use super::{Time, restored};
 use crate::apply::{Answer, Proposal};
 use crate::data_dir::INCOMING_PREFIX;
 use crate::log::{self, Entry};
 use crate::raft::{Feed, History, Trace};
 use crate::rpc::Context;
+use crate::time::clock::Clock;
 use crate::{member, simulated};
 
 /// How long a segment waits for proof that it is current, and a member for another's response.

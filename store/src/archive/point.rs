@@ -2,50 +2,11 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 
 use super::catalog::TIMELINE_PREFIX;
-use super::{bump, time_text};
-
-/// A reading of a leader's clock, in microseconds since 1970. Its text is RFC 3339.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Time(pub(crate) u64);
-
-impl Time {
-    pub(crate) fn now() -> Time {
-        Time(SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_micros() as u64))
-    }
-
-    /// Zero if `earlier` is later.
-    pub(super) fn since(self, earlier: Time) -> Duration {
-        Duration::from_micros(self.0.saturating_sub(earlier.0))
-    }
-
-    pub(super) fn plus(self, microseconds: i64) -> Time {
-        Time(self.0.saturating_add_signed(microseconds))
-    }
-
-    pub(super) fn distance(self, other: Time) -> Duration {
-        Duration::from_micros(self.0.abs_diff(other.0))
-    }
-}
-
-impl fmt::Display for Time {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:.6}", jiff::Timestamp::from_microsecond(self.0.cast_signed()).unwrap_or(jiff::Timestamp::MAX))
-    }
-}
-
-impl FromStr for Time {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Time, Self::Err> {
-        let time = time_text::parse(text, jiff::Timestamp::now(), jiff::tz::TimeZone::system)?;
-        Ok(Time(time.as_microsecond().max(0).cast_unsigned()))
-    }
-}
+use super::{Time, bump};
 
 /// A place in a timeline's log: after all entries before `entry`, and after the first `request` requests of that one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

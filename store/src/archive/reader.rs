@@ -10,7 +10,6 @@ use fairlead_destination::Destination;
 
 use super::catalog::{Chain, Part, TIMELINE_PREFIX, Timeline};
 use super::choose::is_named;
-use super::clock::SKEW_MAX;
 use super::envelope::is_locked;
 use super::fetch::{Fetcher, PROGRESS_EVERY};
 use super::locate::{Located, Span, Stretches};
@@ -26,6 +25,7 @@ use crate::migration::{self, Progress};
 use crate::planted::{self, NamedBug};
 use crate::raft::offline::{Content, content};
 use crate::recovery::failed;
+use crate::time::clock::SKEW_MAX;
 
 /// The candidates that the error for a doubtful time lists.
 const CANDIDATES_MAX: usize = 10;

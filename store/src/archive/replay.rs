@@ -12,14 +12,15 @@ use super::segment::{Segment, damaged};
 use super::{Change, Point, Position, Time};
 use crate::apply::batches::Tracked;
 use crate::apply::stamp::{Stamp, commands_length};
-use crate::apply::{Applier, decode_header, encode_header, meta};
+use crate::apply::{Applier, decode_header, encode_header, offline_applier};
 use crate::engine::{Batch, Engine, Family};
 use crate::log::{Entry, LogId};
+use crate::meta;
 use crate::mvcc::Mvcc;
 use crate::planted::{self, NamedBug};
 use crate::raft::History;
 use crate::raft::offline::{Content, content};
-use crate::recovery::{failed, offline_applier};
+use crate::recovery::failed;
 use crate::watch::Kind;
 
 /// Bytes of entries that are applied in one batch.

@@ -160,8 +160,8 @@ impl Health {
 }
 
 /// This member's report. With `wants_check`, it looks at the destination first.
-pub(crate) async fn report(ctx: &Context, wants_check: bool) -> Report {
-    let (health, destination) = (&ctx.extras().archive, &ctx.extras().options.archive.destination);
+pub(crate) async fn report(ctx: &Context, health: &Health, wants_check: bool) -> Report {
+    let destination = &ctx.extras().options.archive.destination;
     let is_checked = wants_check && destination.is_some();
     if is_checked {
         health.check().await;

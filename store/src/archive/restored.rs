@@ -8,9 +8,6 @@ use crate::mvcc::{self, Hashed, Mvcc};
 use crate::recovery::failed;
 use crate::{raft, restore};
 
-/// Begins the name of a command's temporary directory. One in a data directory does not count as data.
-pub const SCRATCH_PREFIX: &str = "fairlead-scratch-";
-
 /// Has the text of a [`NamedPoint`]. The first timeline names it as its parent, and inherits its keys.
 const PARENT: &str = "member/archive-parent";
 

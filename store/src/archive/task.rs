@@ -14,7 +14,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::agreement::{Vote, Votes, Wishes};
-use super::clock::SKEW_MAX;
 use super::host::{self, Host, Running};
 use super::metrics::Metrics;
 use super::writer::{Lasting, Writer};
@@ -24,6 +23,7 @@ use crate::log::LogId;
 use crate::raft::Feed;
 use crate::rpc::Context;
 use crate::simulated;
+use crate::time::clock::SKEW_MAX;
 
 /// How often the log is read. The entries are then still in its cache.
 pub(super) const POLL: Duration = Duration::from_millis(100);
@@ -49,6 +49,7 @@ const UNSTAMPED_MAX: usize = 3;
 /// A running archiver. Dropping it ends it.
 #[derive(Default)]
 pub(crate) struct Archiver {
+    pub(crate) health: Arc<Health>,
     task: JoinSet<()>,
     stopping: CancellationToken,
 }
@@ -135,7 +136,7 @@ impl Archiver {
             backup_interval: options.backup.interval,
             wishes: Wishes::of(options),
             metrics,
-            health: ctx.extras().archive.clone(),
+            health: Arc::clone(&archiver.health),
         };
         member.metrics.interval.set(member.cadence().as_secs_f64());
         let stopping = archiver.stopping.clone();

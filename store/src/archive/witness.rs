@@ -3,8 +3,8 @@
 use tokio::time::Instant;
 
 use super::Time;
-use super::clock::{JUMP_MIN, SKEW_MAX};
 use super::record::Break;
+use crate::time::clock::{JUMP_MIN, SKEW_MAX};
 
 #[derive(Clone, Copy, Debug)]
 struct Reading {

@@ -9,7 +9,7 @@ use pb::request_op::Request;
 
 use super::state::{Grants, User};
 use super::{Error, State};
-use crate::apply::Command;
+use crate::command::Command;
 
 /// An authenticated user, and the auth revision at which it was authenticated.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use pb::request_op::Request;
 
 use super::rules::{self, Update};
 use super::{Access, Change, Error, Identity, Operation, State};
-use crate::apply::Command;
+use crate::command::Command;
 use crate::engine::{Batch, Snapshot};
 
 /// etcd sorts a role's permissions by key alone. Go's sort keeps the order of equal ones only up to this length.

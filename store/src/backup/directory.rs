@@ -13,8 +13,8 @@ use super::{Ledger, Written, verify};
 use crate::migration::with_causes;
 
 #[derive(Clone)]
-pub(super) struct Directory {
-    pub(super) path: PathBuf,
+pub(crate) struct Directory {
+    pub(crate) path: PathBuf,
     member: u64,
     incarnation: u64,
     data_dir: PathBuf,
@@ -23,17 +23,17 @@ pub(super) struct Directory {
 
 /// A backup under its final name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Backup {
+pub(crate) struct Backup {
     /// When it was started, in seconds since the epoch.
-    pub(super) time: u64,
-    pub(super) revision: i64,
-    pub(super) bytes: u64,
-    pub(super) path: PathBuf,
+    pub(crate) time: u64,
+    pub(crate) revision: i64,
+    pub(crate) bytes: u64,
+    pub(crate) path: PathBuf,
 }
 
 impl Backup {
     /// Whether no key had ever been written.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.revision <= 1
     }
 
@@ -44,7 +44,7 @@ impl Backup {
 
 impl Directory {
     /// Reads the ledger in `data_dir`.
-    pub(super) fn open(path: PathBuf, data_dir: PathBuf, member: u64, incarnation: u64) -> Directory {
+    pub(crate) fn open(path: PathBuf, data_dir: PathBuf, member: u64, incarnation: u64) -> Directory {
         let ledger = Ledger::load(&data_dir).unwrap_or_else(|error| {
             tracing::warn!(target: "backup", %error, "cannot read member/BACKUPS; all existing backups are exempt from retention");
             Ledger::default()
@@ -57,12 +57,12 @@ impl Directory {
     }
 
     /// See [`Ledger::first_data`].
-    pub(super) fn first_data(&self) -> Option<u64> {
+    pub(crate) fn first_data(&self) -> Option<u64> {
         self.ledger().first_data
     }
 
     /// Exempts the backups that are ahead of the state from retention: the data was rolled back, and the ledger was not.
-    pub(super) fn disown_after(&self, revision: i64) {
+    pub(crate) fn disown_after(&self, revision: i64) {
         let mut ledger = self.ledger();
         if ledger.backups.values().any(|written| written.revision > revision) {
             ledger.backups.retain(|_, written| written.revision <= revision);
@@ -79,20 +79,20 @@ impl Directory {
     }
 
     /// Creates the file for the next backup, in place of one that a crash has left.
-    pub(super) fn create(&self) -> io::Result<File> {
+    pub(crate) fn create(&self) -> io::Result<File> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.path)?;
         self.discard();
         File::options().read(true).write(true).create_new(true).mode(0o600).open(self.partial())
     }
 
     /// Removes the file from [`Directory::create`], if it is there.
-    pub(super) fn discard(&self) {
+    pub(crate) fn discard(&self) {
         // If this fails, so does the next `create`, which reports it.
         fs::remove_file(self.partial()).ok();
     }
 
     /// Syncs and verifies the file from [`Directory::create`], and gives it its name.
-    pub(super) fn publish(&self, file: &File, mut time: u64) -> io::Result<Backup> {
+    pub(crate) fn publish(&self, file: &File, mut time: u64) -> io::Result<Backup> {
         file.sync_all()?;
         // So that the verification reads the device and not the page cache. It is only advice.
         rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed).ok();
@@ -136,7 +136,7 @@ impl Directory {
 
     /// The newest backup of this data directory that is intact and not dated after `now`, as it would be if the clock was
     /// set back.
-    pub(super) fn newest(&self, now: u64) -> io::Result<Option<Backup>> {
+    pub(crate) fn newest(&self, now: u64) -> io::Result<Option<Backup>> {
         if !self.path.try_exists()? {
             return Ok(None);
         }
@@ -148,7 +148,7 @@ impl Directory {
     }
 
     /// Deletes this data directory's oldest intact backups beyond `retention`. `latest` is always kept.
-    pub(super) fn prune(&self, latest: &Backup, retention: usize) -> io::Result<()> {
+    pub(crate) fn prune(&self, latest: &Backup, retention: usize) -> io::Result<()> {
         let mut others = self.list()?;
         others.retain(|backup| backup.path != latest.path && self.is_listed(backup));
         if others.len() < retention {

@@ -6,6 +6,7 @@ use std::io;
 use std::path::Path;
 
 use crate::engine::Engine;
+use crate::migration::backup_file::{load_with, unusable};
 use crate::migration::{self, DatabaseStatus, Digest, Progress};
 use crate::snapshot_file::{self, Error, Summary};
 
@@ -57,29 +58,4 @@ fn copy_of(stream: &Path) -> io::Result<tempfile::NamedTempFile> {
 /// As [`verify`] and [`snapshot_file::load`]. The engine must be discarded then.
 pub fn load(path: &Path, engine: &dyn Engine) -> Result<Summary, Error> {
     load_with(path, engine, Digest::Required, None)
-}
-
-pub(crate) fn load_with(
-    path: &Path,
-    engine: &dyn Engine,
-    digest: Digest,
-    progress: Option<Progress>,
-) -> Result<Summary, Error> {
-    if !migration::is_database(path) {
-        snapshot_file::verify_contents(path)?;
-        return snapshot_file::load(path, engine);
-    }
-    let summary = migration::inspect(path, digest, progress).map_err(unusable(path))?.summary;
-    migration::load_snapshot(path, engine, None, progress).map_err(unusable(path))?;
-    Ok(summary)
-}
-
-/// Turns an error in etcd's form into the one that callers know.
-pub(crate) fn unusable(path: &Path) -> impl FnOnce(migration::Error) -> Error {
-    let file = path.display().to_string();
-    move |error| match error {
-        migration::Error::Engine(error) => Error::Engine(error),
-        migration::Error::Io(source) => Error::File { operation: "read", file, source },
-        error => Error::File { operation: "use", file, source: io::Error::new(io::ErrorKind::InvalidData, error) },
-    }
 }

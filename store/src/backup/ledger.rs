@@ -59,7 +59,7 @@ impl Ledger {
     pub(super) fn save(&self, data_dir: &Path) {
         let path = path(data_dir);
         let text = serde_json::to_vec_pretty(self).map_err(io::Error::from);
-        if let Err(error) = text.and_then(|text| crate::raft::replace_file(&path, &text)) {
+        if let Err(error) = text.and_then(|text| crate::files::replace_file(&path, &text)) {
             tracing::warn!(target: "backup", path = %path.display(), %error, "cannot write the list of backups; after a restart, the newest are exempt from retention");
         }
     }

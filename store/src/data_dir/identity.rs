@@ -5,8 +5,8 @@ use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
+use super::problem::{Kind, Part, Problem};
 use super::{Error, FORMAT, Identity, RESTORING, has_files, is_present};
-use crate::integrity::{Kind, Part, Problem};
 
 pub(crate) const NAME: &str = "IDENTITY";
 
@@ -36,7 +36,7 @@ pub(super) fn encode(identity: &Identity) -> Vec<u8> {
 /// Replaces the file in `member` atomically and durably.
 pub(crate) fn write(member: &Path, identity: &Identity) -> Result<(), Error> {
     let (path, text) = (member.join(NAME), encode(identity));
-    crate::raft::replace_file(&path, &text).map_err(|source| Error::Io { operation: "write", path, source })
+    crate::files::replace_file(&path, &text).map_err(|source| Error::Io { operation: "write", path, source })
 }
 
 /// Returns `None` only if there is no member: no identity, no log and no state.

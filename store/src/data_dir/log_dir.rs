@@ -6,10 +6,9 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::Path;
 
+use super::problem::{Kind, Part, Problem};
 use super::{Identity, has_files, identity, is_present};
-use crate::integrity::{Kind, Part, Problem};
-
-pub(crate) const OWNER: &str = "OWNER";
+pub(crate) use crate::log::owner::{OWNER, is_owner_file};
 
 /// Another process has locked the directory.
 pub(crate) struct InUse;
@@ -28,10 +27,6 @@ pub(crate) fn lock(log: &Path) -> Result<Option<File>, InUse> {
 }
 
 /// Whether `name` is OWNER, or what an interrupted write of it has left.
-pub(crate) fn is_owner_file(name: &str) -> bool {
-    name.strip_suffix(".part").unwrap_or(name) == OWNER
-}
-
 /// `None` if OWNER is absent or damaged.
 pub(crate) fn owner(log: &Path) -> Result<Option<Identity>, Problem> {
     let path = log.join(OWNER);
@@ -43,9 +38,9 @@ pub(crate) fn owner(log: &Path) -> Result<Option<Identity>, Problem> {
 }
 
 /// Best effort: a member also starts without it.
-pub(super) fn claim(log: &Path, identity: &Identity) {
+pub(crate) fn claim(log: &Path, identity: &Identity) {
     if !matches!(owner(log), Ok(Some(owner)) if owner == *identity)
-        && let Err(error) = crate::raft::replace_file(&log.join(OWNER), &identity::encode(identity))
+        && let Err(error) = crate::files::replace_file(&log.join(OWNER), &identity::encode(identity))
     {
         tracing::warn!(target: "store", path = %log.display(), %error, "cannot record the raft log's owner");
     }

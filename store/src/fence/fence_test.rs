@@ -6,13 +6,12 @@ use bytes::BytesMut;
 use fairlead_proto::served::etcdserverpb as pb;
 
 use super::Fence;
-use crate::apply::{Answer, Applier, BatchId, Command, Proposal, encode_header};
+use crate::apply::{Answer, Applier, BatchId, Command, Proposal, encode_header, offline_applier};
 use crate::auth::{self, Operation};
 use crate::engine::Engine;
 use crate::engine::mem::MemEngine;
 use crate::member;
 use crate::migration::{self, Digest};
-use crate::recovery::offline_applier;
 
 struct Member {
     engine: Arc<dyn Engine>,

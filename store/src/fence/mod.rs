@@ -3,14 +3,12 @@
 //! ```text
 //! rpc::fence ─▶ log ─▶ apply ─▶ record and Mirror ─▶ prepare: member.for-etcd ─▶ recovery::switch_to_etcd, when stopped
 //! ```
-//! Guarantees: between the entry that sets the fence and the one that cancels it, apply runs only what [`admits`] lists. So all
+//! Guarantees: between the entry that sets the fence and the one that cancels it, apply runs only what `apply::fence::admits` lists. So all
 //! members hold the same keys, leases, users and membership, whenever they get to that entry. Leases do not age meanwhile.
 //! Does not: stop Raft, watches, serializable reads or backups. A restore drops the fence.
 
 #[cfg(test)]
 mod fence_test;
-pub(crate) mod prepare;
-pub(crate) mod staged;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -18,9 +16,7 @@ use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use crate::apply::{Command, Proposal, Tables};
-use crate::engine::{self, Batch, Family, Snapshot};
-use crate::member::Answer;
+use crate::engine::{self, Family, Snapshot};
 
 /// On a client port, for root: GET returns the [`Report`], PUT sets the fence first, and DELETE cancels it first.
 pub const PATH: &str = "/fairlead/fence";
@@ -117,44 +113,12 @@ impl Mirror {
         *self.record.borrow()
     }
 
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Fence> {
+        self.record.subscribe()
+    }
+
     pub(crate) fn replace(&self, fence: Fence) {
         self.is_set.store(fence.is_set(), Ordering::Release);
         self.record.send_replace(fence);
     }
-}
-
-/// Whether `proposal` is applied while the fence is set. None of these changes anything that etcd's directory holds.
-pub(crate) fn admits(proposal: &Proposal) -> bool {
-    match proposal {
-        Proposal::Fence(_) => true,
-        Proposal::Command(command) => admits_command(command),
-        // Root has to log in to cancel.
-        Proposal::Auth(change) => change.is_login(),
-        Proposal::Cluster(change) => change.is_archive_record(),
-        Proposal::Stamped(..) | Proposal::Once(..) => false,
-    }
-}
-
-/// A member cannot start without publishing itself.
-pub(crate) fn admits_command(command: &Command) -> bool {
-    matches!(command, Command::MemberPublish { .. } | Command::Alarm(_))
-}
-
-/// Applies the proposal `next`, which is in the entry at `index`.
-pub(crate) fn apply(next: Fence, index: u64, tables: &Tables, batch: &mut Batch) -> Answer {
-    let (mirror, next) = (tables.members.fence(), Fence { index, ..next });
-    if !next.follows(mirror.get()) {
-        return Answer::Conflict;
-    }
-    batch.put(Family::Meta, KEY, next.encode_to_vec());
-    mirror.replace(next);
-    if next.is_set() {
-        // The next sample of the leader's fitness would stop the clock too, but renewals fail from now on.
-        let mut lessor = tables.lessor.lock().expect("no holder panics");
-        lessor.age_for(tokio::time::Instant::now(), std::time::Duration::ZERO);
-        tracing::warn!(target: "apply", index, "set the fence for the move back to etcd; rejecting writes, lease renewals and linearizable reads");
-    } else {
-        tracing::info!(target: "apply", index, "cancelled the fence");
-    }
-    Answer::Accepted
 }

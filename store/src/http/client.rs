@@ -1,5 +1,7 @@
 //! What the client listeners serve over plain HTTP beyond the pages that every listener has.
 
+use std::sync::Arc;
+
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
@@ -9,9 +11,15 @@ use fairlead_gateway::Gateway;
 use http::StatusCode;
 
 use super::{cors, pprof, vars};
+use crate::archive::Health;
 use crate::net::Connection;
 use crate::recovery::POSITION_PATH;
-use crate::rpc::Context;
+use crate::rpc::{self, Context};
+
+/// The client port: gRPC and HTTP on one router. What is neither is answered by a gRPC status or a 404, as it was asked.
+pub fn routes(ctx: &Context) -> Router {
+    rpc::services(ctx).merge(super::router(ctx)).fallback(rpc::unknown)
+}
 
 /// The routers of the client listeners that speak plain HTTP.
 pub(crate) struct ClientRouters {
@@ -23,12 +31,12 @@ pub(crate) struct ClientRouters {
 
 impl ClientRouters {
     /// The gateway calls `services`. `routes` has those and the common pages.
-    pub(crate) fn new(ctx: &Context, services: &Router, routes: Router) -> ClientRouters {
+    pub(crate) fn new(ctx: &Context, services: &Router, routes: Router, archive: Arc<Health>) -> ClientRouters {
         let settings = &ctx.extras().options.http;
         let mut added = Router::new()
             .route("/debug/vars", any(vars::show))
             .route(super::LINKS_PATH, get(super::links::serve))
-            .route(crate::archive::REPORT_PATH, get(super::archive::serve))
+            .route(crate::archive::REPORT_PATH, get(super::archive::serve).with_state((ctx.clone(), archive)))
             .route(POSITION_PATH, get(super::position::serve))
             .with_state(ctx.clone());
         if settings.gateway {

@@ -3,17 +3,17 @@
 //! Source: etcd `server/etcdserver/api/etcdhttp`.
 
 mod archive;
-mod client;
+pub(crate) mod client;
 mod cors;
 #[cfg(feature = "failpoints")]
 pub mod failpoints;
 mod health;
 mod links;
 mod metrics;
+mod peer;
 mod position;
 mod pprof;
 mod probe;
-mod settings;
 mod traces;
 mod vars;
 mod version;
@@ -24,8 +24,9 @@ use axum::routing::any;
 use http::{HeaderMap, Method, StatusCode, header};
 
 pub(crate) use self::client::ClientRouters;
-pub use self::settings::{Settings, Tracing};
+pub(crate) use self::peer::peer_routes;
 pub(crate) use self::traces::Traces;
+pub use crate::options::http::{Settings, Tracing};
 use crate::rpc::Context;
 pub use links::{LINKS_PATH, Links};
 

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::*;
-use crate::apply::meta;
 use crate::config::Config;
 use crate::data_dir::DataDir;
+use crate::engine::open::rocks_engine;
 use crate::engine::{Batch, Engine, Family};
 use crate::log::{Disk as _, Entry, Log, MemDisk};
+use crate::meta;
+use crate::raft;
 use crate::raft::seed;
-use crate::{raft, rocks_engine};
 
 struct Member {
     config: Config,

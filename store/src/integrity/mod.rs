@@ -5,7 +5,7 @@
 //! Does not: lock the directory, repair anything, or notice that the whole directory is an old copy (the peers do).
 
 mod fit;
-mod problem;
+mod open;
 mod state;
 
 #[cfg(test)]
@@ -13,11 +13,9 @@ mod integrity_test;
 
 use std::path::{Path, PathBuf};
 
-pub use problem::{Kind, Part, Problem};
-
-use crate::OpenDisk;
+pub use crate::data_dir::problem::{Kind, Part, Problem};
 use crate::data_dir::{self, Identity, identity, is_present};
-use crate::log::{self, LogId, RealDisk, Verified};
+use crate::log::{self, LogId, OpenDisk, RealDisk, Verified};
 use crate::raft::OpenEngine;
 
 /// The result of [`check`]. A directory without a member has neither an identity nor problems.

@@ -5,12 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::{Kind, Part, Problem};
-use crate::apply::meta;
 use crate::data_dir::is_present;
 use crate::engine::rocks::{DAMAGE_NOTE, RocksEngine, table_that_fails_with};
 use crate::engine::{self, Engine, Family, schema};
 use crate::log::LogId;
 use crate::member::version;
+use crate::meta;
 use crate::raft::{self, OpenEngine, seed};
 
 /// What the log and the identity are compared with.

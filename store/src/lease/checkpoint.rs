@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::expiry::Leadership;
 use super::lessor::Lessor;
-use crate::apply::Command;
+use crate::command::Command;
 
 /// Checkpoints and notes that are written in one second.
 const PER_SECOND_MAX: u32 = 10_000;

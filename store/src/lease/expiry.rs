@@ -17,9 +17,8 @@ use tokio_util::sync::CancellationToken;
 use super::checkpoint;
 use super::config::Config;
 use super::lessor::Lessor;
-use crate::apply::{Applied, Command};
+use crate::command::{Applied, Command, Unserved};
 use crate::planted::{self, Bug};
-use crate::raft::Unserved;
 
 /// What leases need of the replicated log.
 #[tonic::async_trait]

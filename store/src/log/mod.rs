@@ -21,6 +21,8 @@ pub(crate) mod fuzz;
 mod index;
 mod inspect;
 mod metrics;
+mod open;
+pub(crate) mod owner;
 mod reader;
 pub mod record;
 mod recovery;
@@ -51,6 +53,7 @@ pub use disk::{Disk, MemDisk, RealDisk};
 pub use error::Error;
 pub use inspect::{Inspection, SegmentReport, committed, inspect};
 pub use metrics::Metrics;
+pub use open::OpenDisk;
 pub(crate) use segment::FORMAT_VERSION;
 pub(crate) use verify::{Verified, verify};
 

@@ -108,7 +108,7 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path, names: &[String]) -> Result<Opti
         match segment::parse_name(name) {
             Named::Segment(number) => drop(numbers.insert(number)),
             Named::Spare => superfluous.push(name.clone()),
-            Named::Unknown if sync_mark::is_named(name) || crate::data_dir::log_dir::is_owner_file(name) => {}
+            Named::Unknown if sync_mark::is_named(name) || super::owner::is_owner_file(name) => {}
             Named::Unknown => {
                 tracing::warn!(name, dir = %dir.display(), "ignoring an unknown file in the raft log directory")
             }

@@ -8,8 +8,8 @@ use fairlead_proto::served::etcdserverpb as pb;
 use prost::Message;
 
 use super::{Members, Roster, Seat, Seats, Step, key, record, version};
-use crate::apply::meta;
 use crate::engine::{Batch, Family};
+use crate::meta;
 
 /// One of its fields is set.
 #[derive(Clone, PartialEq, prost::Message)]

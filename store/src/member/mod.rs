@@ -8,11 +8,10 @@
 //! A change is decided by an ordinary entry, which the old quorum commits. Whichever member leads then appends the raft
 //! membership that follows from it (`raft::membership`). Only one step is pending at a time.
 
-pub(crate) mod announce;
 mod change;
-pub(crate) mod corruption;
 mod id;
 mod listing;
+mod membership_record;
 mod roster;
 pub(crate) mod rules;
 mod settings;
@@ -22,6 +21,7 @@ pub(crate) mod version;
 pub(crate) use change::{Answer, Change, apply, membership_applied, publish};
 pub use id::{cluster_id, member_id};
 pub(crate) use listing::Listed;
+pub(crate) use membership_record::MembershipRecord;
 pub(crate) use roster::{Roster, Seat, Seats, Step};
 pub use settings::Settings;
 pub use table::{Error, Members, key, record};

@@ -14,11 +14,11 @@ use fairlead_proto::served::etcdserverpb as pb;
 use prost::Message;
 use tokio::sync::watch;
 
-use super::{Roster, Seat, Seats, Step, version};
-use crate::apply::meta;
+use super::{MembershipRecord, Roster, Seat, Seats, Step, version};
 use crate::engine::{self, Direction, Family, Snapshot};
 use crate::fence::{self, Fence};
-use crate::raft::wire;
+use crate::meta;
+use crate::record::get_term_and_index;
 
 /// Why the family could not be loaded.
 #[derive(Debug, thiserror::Error)]
@@ -221,15 +221,16 @@ fn load_roster(snapshot: &dyn Snapshot) -> Result<Roster, engine::Error> {
         operation: "read",
         reason: format!("the record of the {what} is malformed: {error}"),
     };
-    let stored = meta::membership(snapshot)?.map(wire::decode_stored_membership).transpose();
-    let stored = stored.map_err(|error| malformed("membership", &error))?.unwrap_or_default();
-    let log_id = wire::membership_log_id(&stored);
+    let stored = meta::membership(snapshot)?
+        .map(|mut record| Ok((get_term_and_index(&mut record)?, MembershipRecord::get(&mut record)?.into_seats()?)));
+    let stored: crate::record::Result<_> = stored.transpose();
+    let (log_id, seats) = stored.map_err(|error| malformed("membership", &error))?.unwrap_or_default();
     let step = snapshot.get(Family::Meta, meta::MEMBER_CHANGE)?.map(Step::decode).transpose();
     let step = step.map_err(|error| malformed("membership change", &error))?;
     let downgrade = snapshot.get(Family::Meta, meta::DOWNGRADE)?;
     Ok(Roster {
         log_id,
-        seats: wire::seats(stored.membership()),
+        seats,
         // A restore replaces the membership that a step was made for.
         pending: step.filter(|step| step.base() == log_id),
         removed: meta::removed(snapshot)?,

@@ -25,11 +25,11 @@ use super::offline::lock;
 use super::roster::Roster;
 use super::source::{Source, about};
 use super::{Error, with_causes};
-use crate::apply::meta;
 use crate::config::Config;
 use crate::data_dir::{Identity, identity, is_ours, is_present};
 use crate::engine::{Batch, Engine, Family};
 use crate::log::{self, Log, LogId, RealDisk};
+use crate::meta;
 use crate::raft::{self, OpenEngine, seed};
 use crate::{auth, member, simulated};
 

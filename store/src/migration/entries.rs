@@ -215,7 +215,7 @@ impl Converter {
         let checked = [
             put.map(Command::Put),
             delete_range.map(Command::DeleteRange),
-            txn.map(apply::txn::decode).transpose()?.map(Command::Txn),
+            txn.map(crate::command::txn::decode).transpose()?.map(Command::Txn),
             lease_revoke.map(Command::LeaseRevoke),
         ];
         let Header { user, auth_revision } = header.unwrap_or_default();

@@ -18,12 +18,12 @@ pub(crate) use self::directory::{EtcdCluster, export_snap_dir};
 pub(crate) use self::stream::StreamedExport;
 use super::buckets::{self, ours};
 use crate::alarm::Alarms;
-use crate::apply::{batches, meta, requests};
+use crate::apply::{batches, requests};
 use crate::engine::{Direction, Family, Snapshot};
 use crate::member::Members;
 use crate::mvcc::{self, Revision};
 use crate::raft::seed;
-use crate::{fence, lease};
+use crate::{fence, lease, meta};
 
 /// Each etcd rejects a storage version above its own, but for 3.4, which takes this one. Later ones upgrade from it.
 const STORAGE_VERSION: &[u8] = b"3.5.0";

@@ -12,9 +12,9 @@ use super::backend::Backend;
 use super::buckets::{self, ours};
 use super::progress::Meter;
 use super::{Error, Progress};
-use crate::apply::meta;
 use crate::engine::{Batch, Direction, Engine, Family, schema};
 use crate::member::version;
+use crate::meta;
 use crate::mvcc::{Importer, StoredVersion};
 use crate::{alarm, lease};
 

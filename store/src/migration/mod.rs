@@ -9,6 +9,7 @@
 
 mod ahead;
 mod backend;
+pub(crate) mod backup_file;
 mod buckets;
 mod directory;
 mod entries;
@@ -22,6 +23,7 @@ mod progress;
 mod replica;
 mod roster;
 mod source;
+pub(crate) mod staged;
 
 #[cfg(test)]
 mod replica_test;
@@ -42,6 +44,7 @@ pub use offline::{defragment, hash_kv};
 pub use progress::Progress;
 pub use replica::{KeyVersion, RaftSnapshot, Replica, ReplicaError};
 
+pub(crate) use crate::files::with_causes;
 use crate::{engine, mvcc};
 
 /// Why one of etcd's files cannot be used. The caller adds the file's name.
@@ -72,10 +75,4 @@ impl Error {
     fn malformed(bucket: &str, key: &[u8]) -> Error {
         Error::Invalid(format!("record \"{}\" of bucket {bucket} is malformed", key.escape_ascii()))
     }
-}
-
-/// The message of `error`, followed by those of its causes.
-pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
-    let messages = std::iter::successors(Some(error), |error| error.source()).map(ToString::to_string);
-    messages.collect::<Vec<_>>().join(": ")
 }

@@ -11,9 +11,10 @@ use fairlead_etcdfile::bolt::{Database, Writer};
 use super::progress::Meter;
 use super::{Digest, Progress, with_causes};
 use crate::engine::Engine;
+use crate::engine::open::rocks_engine;
 use crate::integrity::{self, Part};
 use crate::mvcc::{self, Hashed, Mvcc};
-use crate::{backup, raft, rocks_engine};
+use crate::raft;
 
 /// The HashKV at `revision` (0: the newest) of a backup in either form, of an etcd database, or of a stopped member. The member
 /// is named by its data directory, or by the path that etcd's database would have in it. A file is loaded into a temporary
@@ -35,7 +36,7 @@ pub fn hash_kv(path: &Path, revision: i64, progress: Option<Progress>) -> io::Re
         io::Error::new(error.kind(), format!("cannot create a temporary directory; set TMPDIR: {error}"))
     })?;
     let engine = raft::open_state(scratch.path(), rocks_engine()).map_err(failed)?;
-    backup::load_with(path, &*engine, Digest::IfPresent, progress).map_err(failed)?;
+    super::backup_file::load_with(path, &*engine, Digest::IfPresent, progress).map_err(failed)?;
     hash(engine)
 }
 

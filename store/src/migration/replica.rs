@@ -24,15 +24,15 @@ use super::load::{Checkpoints, add_alarms, load};
 use super::roster::Roster;
 use super::{Digest, Error, Progress, inspect, with_causes};
 use crate::alarm::Alarms;
-use crate::apply::{Applier, meta};
+use crate::apply::{Applier, offline_applier};
 use crate::data_dir::is_present;
+use crate::engine::open::rocks_engine;
 use crate::engine::{Batch, Direction, Engine, Family};
 use crate::log::{self, LogId};
 use crate::member::version;
 use crate::mvcc::{self, Hashed, Mvcc, Ranged};
 use crate::raft::offline::{Content, content};
-use crate::recovery::offline_applier;
-use crate::{auth, lease, raft, rocks_engine};
+use crate::{auth, lease, meta, raft};
 
 /// The key of [`Record`] in `Family::Meta`.
 pub(super) const RECORD: &[u8] = b"etcd-replica";

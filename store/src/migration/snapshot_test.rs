@@ -199,8 +199,9 @@ fn status_counts_live_keys_from_storage_version_3_6_on() {
 
 #[test]
 fn request_ids_are_saved_without_responses_for_a_replay_and_no_restore_keeps_them() {
-    use crate::apply::{batches, meta, requests};
+    use crate::apply::{batches, requests};
     use crate::member::version;
+    use crate::meta;
     let (case, mut batch) = (Case::new(), engine::Batch::default());
     let (slot, head) = ([requests::TABLE, &[7; 16]].concat(), [1; requests::RECORD_HEAD_BYTES]);
     batch.put(Family::Meta, slot.clone(), [&head[..], b"\x02response"].concat());

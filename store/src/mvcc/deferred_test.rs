@@ -10,10 +10,10 @@ use super::compact::run_to_end;
 use super::compact_test::record;
 use super::consistency_test::{Rows, check, rows_of};
 use super::{Config, Group, Mvcc, Writer};
-use crate::apply::meta::CLUSTER_VERSION;
 use crate::engine::mem::MemEngine;
 use crate::engine::rocks::{self, RocksEngine};
 use crate::engine::{Batch, Engine, Family, schema};
+use crate::meta::CLUSTER_VERSION;
 
 const VALUE_BYTES: usize = 1_000;
 

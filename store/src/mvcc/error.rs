@@ -1,6 +1,6 @@
 //! What can go wrong in this room.
 
-use crate::apply::Refusal;
+use crate::command::Refusal;
 use crate::engine::{self, Family};
 
 /// Why a read or a change did not happen.

@@ -12,7 +12,7 @@ use fairlead_proto::served::etcdserverpb::response_op::Response;
 use prost::Message;
 
 use super::size::row_bytes;
-use crate::apply::Refusal;
+use crate::command::Refusal;
 
 /// Leases that exist in tests.
 pub(super) const LEASES: [i64; 3] = [7, -3, i64::MAX];

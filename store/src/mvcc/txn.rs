@@ -19,7 +19,7 @@ use super::key_range::KeyRange;
 use super::live::Live;
 use super::range::{self, Ranged};
 use super::record::KeyValue;
-use crate::apply::Refusal;
+use crate::command::Refusal;
 use crate::engine::{Direction, Family};
 
 /// The choices made, outer before inner, first before later.

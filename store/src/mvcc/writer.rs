@@ -31,7 +31,7 @@ use super::size::Account;
 use super::store::{Published, Shared};
 use super::txn;
 use super::view::View;
-use crate::apply::Refusal;
+use crate::command::Refusal;
 use crate::engine::{self, Batch, Engine, Family, Op, Snapshot, schema};
 use crate::planted::{self, Bug};
 use crate::simulated;
@@ -453,7 +453,7 @@ impl Drop for Group<'_> {
 /// What is applied, and how far that is.
 fn write_in_two(engine: &dyn Engine, batch: Batch) -> Result<(), engine::Error> {
     // The table of batches says how far too. Written with the data, it would make a replay skip clients' writes.
-    let is_position = |key: &[u8]| key == schema::META_APPLIED || key.starts_with(crate::apply::batches::TABLE);
+    let is_position = |key: &[u8]| key == schema::META_APPLIED || key.starts_with(crate::meta::BATCHES);
     let is_applied = |op: &Op| matches!(op, Op::Put(Family::Meta, key, _) if is_position(key));
     let (applied, rest) = batch.ops.into_iter().partition(is_applied);
     engine.write(Batch { ops: rest })?;

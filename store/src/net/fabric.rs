@@ -13,7 +13,11 @@ use tonic::body::Body;
 use tower::ServiceExt as _;
 use tower::util::BoxCloneSyncService;
 
-use crate::raft::InProcess;
+/// Why a call found no way, or no answer. An error of the system is among its causes.
+pub type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+/// What answers gRPC requests in this process.
+pub type InProcess = BoxCloneSyncService<Request<Body>, Response<Body>, Failure>;
 
 /// What answers at an address of a [`Fabric`].
 pub type Served = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;

@@ -13,7 +13,7 @@ mod authority;
 mod connection;
 mod connector;
 mod error;
-mod fabric;
+pub(crate) mod fabric;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzz;
 mod handshake_error;

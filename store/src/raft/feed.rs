@@ -14,9 +14,10 @@ use super::leadership::Leadership;
 use super::storage::lineage::Lineage;
 use super::storage::state_dir::StateDir;
 use super::storage::{Replica, lineage};
+use crate::apply::decode_header;
 use crate::apply::stamp::Stamp;
-use crate::apply::{decode_header, meta};
 use crate::log::{self, Entry, Log, LogId};
+use crate::meta;
 
 /// A lineage, and the entry that it reaches.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,7 +86,7 @@ impl Feed {
     }
 
     /// The clock of the stamps.
-    pub(crate) fn clock(&self) -> &crate::archive::Clock {
+    pub(crate) fn clock(&self) -> &crate::time::clock::Clock {
         &self.replica.archiving.clock
     }
 

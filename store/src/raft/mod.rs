@@ -31,7 +31,7 @@ pub use base::error::Error;
 pub use base::trace::{Spent, Trace};
 pub(crate) use base::wire;
 pub(crate) use feed::{Feed, History};
-pub(crate) use membership::join::{Joined, join};
+pub(crate) use membership::join::join;
 pub use node::{Handle, Node};
 pub(crate) use peers::{CLUSTER_ID_HEADER, MEMBERS_PATH, put_version};
 pub use peers::{Dial, Failure, InProcess, Way};
@@ -40,6 +40,6 @@ pub use start::{Membership, Opened, Outside, Rooms, Running, open, open_state, r
 pub(crate) use storage::lineage::Lineage;
 pub use storage::snapshot::Exporter;
 pub use storage::state_dir::OpenEngine;
-pub(crate) use storage::state_dir::{parse as parse_generation, replace_file};
+pub(crate) use storage::state_dir::parse as parse_generation;
 pub use storage::watchdog::End;
 pub(crate) use storage::{offline, seed};

@@ -34,7 +34,7 @@ use super::storage::voting::Voting;
 use super::storage::watchdog::{self, End};
 use super::storage::{Replica, force};
 use super::writes::{Writes, proposer, upgrade};
-use crate::apply::{Applier, Tables, meta};
+use crate::apply::{Applier, Tables};
 use crate::auth::Auth;
 use crate::config::Config;
 use crate::disk::Reserve;
@@ -44,8 +44,8 @@ use crate::log::{self, Log};
 use crate::member::Members;
 use crate::metrics::Metrics;
 use crate::mvcc::{Mvcc, Writer};
-use crate::simulated;
 use crate::watch::Hub;
+use crate::{meta, simulated};
 
 /// The largest peer message: the largest entry, the smaller ones that are read with it, and their framing. It depends on no
 /// flag, so that a member accepts whatever another one has put into the log.

@@ -11,9 +11,10 @@ use tempfile::TempDir;
 use super::failed;
 use crate::backup::{self, Ledger, Written};
 use crate::engine::damaged::{Damaged, Gap};
+use crate::engine::open::rocks_engine;
 use crate::engine::{self, Batch, Direction, Engine, Family, schema};
 use crate::mvcc::{self, Consistency, LostValues, View};
-use crate::{migration, raft, rocks_engine};
+use crate::{migration, raft};
 
 /// Bytes of rows that are copied in one batch.
 const BATCH_BYTES_MAX: usize = 4 << 20;

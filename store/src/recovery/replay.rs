@@ -1,26 +1,16 @@
 //! Applies log entries to a state without Raft, with the applier that a member uses.
 
 use std::io;
-use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use rand::SeedableRng as _;
 
 use super::base::Base;
 use super::{Salvage, failed};
-use crate::apply::{Applier, Command, Proposal, Tables, decode_header, encode_header};
-use crate::auth::Auth;
-use crate::engine::Engine;
-use crate::lease::Lessor;
+use crate::apply::{Command, Proposal, decode_header, encode_header, offline_applier};
 use crate::log::{Entry, LogId};
-use crate::metrics::Metrics;
-use crate::mvcc::{self, LostValues, Mvcc};
+use crate::member;
+use crate::mvcc::{LostValues, Mvcc};
 use crate::raft::offline::{Content, content};
-use crate::{member, watch};
-
-/// Far less than a member's, so that memory does not grow with the keys that are replayed.
-const HEADER_CACHE_BYTES: usize = 4 << 20;
 
 /// What a replay has done.
 #[derive(Default)]
@@ -30,16 +20,6 @@ pub(super) struct Replayed {
     pub(super) skipped: u32,
     /// The revision afterwards.
     pub(super) revision: i64,
-}
-
-pub(crate) fn offline_applier(engine: &Arc<dyn Engine>) -> io::Result<(Mvcc, Applier)> {
-    let config = mvcc::Config { header_cache_bytes_max: HEADER_CACHE_BYTES, ..mvcc::Config::default() };
-    let (mvcc, writer) = Mvcc::open(Arc::clone(engine), config).map_err(failed)?;
-    let tables = Tables::load(&**engine, Lessor::default()).map_err(failed)?;
-    let hub = watch::Hub::new(Arc::new(mvcc.clone()), watch::Config::default(), rand::rngs::StdRng::seed_from_u64(0));
-    let metrics = Metrics::new(prometheus::Registry::new()).map_err(failed)?;
-    let applier = Applier::new(mvcc.clone(), writer, tables, hub, &metrics, Duration::MAX, Box::new(|_, _| {}));
-    Ok((mvcc, applier.with_auth(Auth::default(), &**engine).map_err(failed)?))
 }
 
 /// Nobody knows the branch of a transaction that compares a lost value. An exact replay stops before its entry; any other skips it.

@@ -12,13 +12,13 @@ use fairlead_proto::served::etcdserverpb as pb;
 use super::base::{Base, Replay};
 use super::replay::{self, Replayed};
 use super::{Stopped, failed};
-use crate::apply::meta;
 use crate::backup::{self, Ledger};
 use crate::engine::damaged::Damaged;
 use crate::integrity::{Kind, Part};
 use crate::log::salvage::after;
 use crate::log::{Entry, LogId};
 use crate::member::Members;
+use crate::meta;
 use crate::migration;
 
 /// How much a salvage takes.

@@ -11,7 +11,7 @@ use fairlead_proto::served::etcdserverpb as pb;
 use prost::Message as _;
 
 use super::{Position, failed};
-use crate::apply::{Command, LogReader, Logged, meta};
+use crate::apply::{Command, LogReader, Logged};
 use crate::data_dir::log_dir;
 use crate::engine::Family;
 use crate::engine::damaged::Damaged;
@@ -19,6 +19,7 @@ use crate::integrity::{self, Kind, Report};
 use crate::log::salvage::{Remains, after};
 use crate::log::{LogId, RealDisk};
 use crate::member::Seats;
+use crate::meta;
 use crate::raft::offline::{Content, content};
 use crate::raft::wire;
 

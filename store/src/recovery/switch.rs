@@ -21,11 +21,11 @@ use crate::apply::{Proposal, decode_header};
 use crate::data_dir::{self, ETCD_GUARD, is_ours, is_present, log_dir};
 use crate::engine::Engine as _;
 use crate::engine::rocks::RocksEngine;
-use crate::fence::staged::{self, Manifest, sync};
 use crate::fence::{Fence, Prepared};
 use crate::integrity::{self, Reading};
 use crate::log::RealDisk;
 use crate::log::salvage::{Remains, is_log_file};
+use crate::migration::staged::{self, Manifest, sync};
 use crate::raft::offline::{Content, content};
 
 /// Where the switch leaves Fairlead's files: in the data directory, and in `--wal-dir`.
@@ -267,7 +267,7 @@ impl<'a> Switch<'a> {
         }
         // It gets its name last, because an existing WAL is never written again.
         let part = directory.join("first.seed");
-        crate::raft::replace_file(&part, &manifest.etcd.seed().wal(owner(manifest)))?;
+        crate::files::replace_file(&part, &manifest.etcd.seed().wal(owner(manifest)))?;
         self.give_to_owner(&part)?;
         fs::rename(part, directory.join(WAL_NAME))?;
         sync(&directory)

@@ -34,9 +34,9 @@ impl ClusterService {
         ClusterService { ctx }
     }
 
-    /// The `/members` paths of the peer port.
-    pub(crate) fn peer_routes(self) -> axum::Router {
-        peer::routes(self.ctx)
+    /// The `/members` paths of the peer port, with further ones that only members may call.
+    pub(crate) fn peer_routes(self, for_members: axum::Router<Context>) -> axum::Router {
+        peer::routes(self.ctx, for_members)
     }
 
     fn header(&self) -> Option<pb::ResponseHeader> {

@@ -23,6 +23,7 @@ use super::snapshot_stream::Snapshots;
 use super::status::STOPPED;
 use crate::Options;
 use crate::alarm::Alarms;
+use crate::apply::Tables;
 use crate::auth::{self, Access, Auth, Credentials};
 use crate::disk::Reserve;
 use crate::member::Members;
@@ -92,6 +93,12 @@ pub trait Leases: Send + Sync + 'static {
     fn ids_by_expiry(&self) -> Vec<i64>;
 }
 
+impl Leases for Tables {
+    fn ids_by_expiry(&self) -> Vec<i64> {
+        self.lessor.lock().expect("no holder panics").ids_by_expiry()
+    }
+}
+
 /// What a [`Context`] is made of.
 pub struct Parts {
     /// The replicated log.
@@ -129,8 +136,7 @@ pub(crate) struct Extras {
     pub(crate) auth: Auth,
     /// `None` in a context that was made from [`Parts`] alone: it changes neither members nor users.
     pub(crate) node: Option<Handle>,
-    pub(crate) archive: Arc<crate::archive::Health>,
-    pub(crate) preparer: Arc<crate::fence::prepare::Preparer>,
+    pub(crate) preparer: Arc<super::fence::prepare::Preparer>,
 }
 
 struct Shared {

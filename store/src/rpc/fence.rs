@@ -2,6 +2,8 @@
 //!
 //! Apply is what keeps writes out. The check before a proposal only keeps them out of the log.
 
+pub(crate) mod prepare;
+
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::any;

@@ -13,6 +13,7 @@ mod deadline;
 pub mod disk_alarm;
 mod durations;
 mod election;
+mod exporter;
 pub(crate) mod fence;
 mod fitness;
 mod gzip;
@@ -57,10 +58,13 @@ pub use lease::LeaseService;
 pub use lock::LockService;
 pub use maintenance::MaintenanceService;
 pub use phases::{Phase, Phases};
-pub(crate) use server::kv_shortcut;
-pub use server::{routes, services};
+pub use server::services;
+pub(crate) use server::{kv_shortcut, unknown};
 pub use snapshot_stream::{Snapshots, StreamBackup};
 pub use watch::WatchService;
+
+// A released path.
+pub use crate::http::client::routes;
 
 /// The version that the services report: the contract's level.
 pub const SERVER_VERSION: &str = "3.7.1";

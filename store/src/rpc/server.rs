@@ -25,13 +25,7 @@ use super::{
     AuthService, ClusterService, Context, ElectionService, HealthService, KvService, LeaseService, LockService,
     MaintenanceService, WatchService,
 };
-use crate::http as pages;
 use crate::net::Shortcut;
-
-/// The client port: gRPC and HTTP on one router. What is neither is answered by a gRPC status or a 404, as it was asked.
-pub fn routes(ctx: &Context) -> Router {
-    services(ctx).merge(pages::router(ctx)).fallback(unknown)
-}
 
 /// gRPC alone, for a client port whose HTTP is elsewhere (`--listen-client-http-urls`).
 pub fn services(ctx: &Context) -> Router {
@@ -77,7 +71,7 @@ where
     router.route_service(&format!("/{}/{{*method}}", S::NAME), service)
 }
 
-async fn unknown(request: Request<Body>) -> axum::response::Response {
+pub(crate) async fn unknown(request: Request<Body>) -> axum::response::Response {
     if is_grpc(request.headers()) {
         unknown_method(request.uri().path())
     } else {

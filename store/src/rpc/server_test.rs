@@ -16,6 +16,7 @@ use tonic::{Code, Status};
 use tower::ServiceExt;
 
 use super::*;
+use crate::rpc::routes;
 use crate::rpc::testing::{context, context_with};
 
 const SECOND: Duration = Duration::from_secs(1);

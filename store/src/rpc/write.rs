@@ -8,9 +8,8 @@ use tonic::Status;
 
 use super::fence::FENCED;
 use super::{Context, admission};
-use crate::apply::{Answer, Applied, Command, Proposal, Reply};
+use crate::apply::{Answer, Applied, Command, Proposal, Reply, fence};
 use crate::auth::{self, Identity};
-use crate::fence;
 use crate::member::version;
 use crate::raft::{Handle, Trace};
 

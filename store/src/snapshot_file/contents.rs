@@ -12,8 +12,8 @@ use bytes::Bytes;
 
 use super::load::refuse_other_form;
 use super::{Error, Reader, Summary};
-use crate::apply::meta;
 use crate::engine::Family;
+use crate::meta;
 use crate::mvcc::Consistency;
 
 /// The optional parts of a snapshot file that a verification or a load takes into account.

@@ -6,24 +6,9 @@ use std::path::Path;
 use super::{Block, Error, Reader, Scope, Summary};
 use crate::engine::schema::{FORMAT_3, META_FORMAT, is_known_format};
 use crate::engine::{Batch, Direction, Engine, Family};
-use crate::{backup, migration, mvcc};
+use crate::mvcc;
 
-/// Loads the snapshot at `path` into `engine`, which must hold nothing but the stamp of its form, and returns once all of it is
-/// durable.
-///
-/// Checking and writing go together, in one pass: after an error the engine holds a part of what may be garbage, and its
-/// folder must be removed. So load beside the state in use, and swap afterwards.
-///
-/// # Errors
-/// As [`Reader::drain`]; [`Error::NotEmpty`]; [`Error::StateForm`]; [`Error::Engine`].
-pub fn load(path: &Path, engine: &dyn Engine) -> Result<Summary, Error> {
-    if migration::is_database(path) {
-        return backup::load(path, engine);
-    }
-    load_scope(path, engine, Scope::ALL)
-}
-
-/// Like [`load`], for the parts in `scope`.
+/// Like [`load`](super::load()), for the parts in `scope`.
 pub(crate) fn load_scope(path: &Path, engine: &dyn Engine, scope: Scope) -> Result<Summary, Error> {
     let reader = Reader::open(path)?.checking_digest(scope.digest);
     refuse_keys(engine)?;

@@ -35,10 +35,12 @@ pub use error::Error;
 #[cfg(any(test, fuzzing))]
 pub(crate) use fuzz::fuzz;
 pub use header::{AppliedId, FamilyCount, Header, Summary};
-pub use load::load;
 pub(crate) use load::load_scope;
-pub use read::{Block, Reader, read_header, verify};
+pub use read::{Block, Reader};
 pub use write::write;
+
+// Released paths.
+pub use crate::backup::either_form::{load, read_header, verify};
 
 #[cfg(test)]
 mod snapshot_file_test;

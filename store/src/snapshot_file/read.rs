@@ -13,7 +13,6 @@ use super::frame::{Frame, FrameReader, Kind};
 use super::header::{Footer, family_named};
 use super::{Error, FamilyCount, Header, Summary};
 use crate::engine::Family;
-use crate::{backup, migration};
 
 /// Some records of one family; slices of one buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,33 +34,11 @@ pub struct Reader<R> {
     checks_digest: bool,
 }
 
-/// Reads the header of the snapshot at `path`: cheap, and all that is known to be sound then is the header.
-///
-/// # Errors
-/// [`Error::File`], [`Error::Foreign`], [`Error::Version`], [`Error::Damaged`].
-pub fn read_header(path: &Path) -> Result<Header, Error> {
-    if migration::is_database(path) {
-        return Ok(backup::verify(path)?.header);
-    }
-    Ok(Reader::open(path)?.header)
-}
-
-/// Reads the whole snapshot at `path` and checks its form and checksums; [`super::verify_contents`] also checks the state in it.
-///
-/// # Errors
-/// As [`Reader::drain`].
-pub fn verify(path: &Path) -> Result<Summary, Error> {
-    if migration::is_database(path) {
-        return backup::verify(path);
-    }
-    Reader::open(path)?.drain(|_| Ok(()))
-}
-
 impl Reader<File> {
     /// Opens the snapshot at `path` and reads its header.
     ///
     /// # Errors
-    /// As [`read_header`].
+    /// As [`read_header`](super::read_header).
     pub fn open(path: &Path) -> Result<Reader<File>, Error> {
         let name = path.display().to_string();
         match File::open(path) {

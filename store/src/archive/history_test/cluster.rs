@@ -12,19 +12,19 @@ use tempfile::NamedTempFile;
 use tokio::time::Instant;
 
 use crate::apply::stamp::Stamp;
-use crate::apply::{Answer, Applier, BatchId, Command, Proposal, encode_header, meta};
+use crate::apply::{Answer, Applier, BatchId, Command, Proposal, encode_header, offline_applier};
+use crate::archive::Time;
 use crate::archive::agreement::{Vote, Wishes};
 use crate::archive::host::{Host, Status};
 use crate::archive::record::Owner;
-use crate::archive::{Clock, Time};
 use crate::engine::mem::MemEngine;
 use crate::engine::{Engine, Family};
 use crate::log::{Entry, LogId};
 use crate::member::{self, version};
 use crate::mvcc::Mvcc;
 use crate::raft::{History, Lineage, seed};
-use crate::recovery::offline_applier;
-use crate::{migration, simulated};
+use crate::time::clock::Clock;
+use crate::{meta, migration, simulated};
 
 /// The true time, on the runtime's paused clock.
 #[derive(Clone, Copy)]

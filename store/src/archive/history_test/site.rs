@@ -93,7 +93,7 @@ impl Site {
 
     pub(super) fn record(&self) -> Option<Record> {
         let process =
-            Process { cluster: self.cluster.clone(), index: 0, id: 0, clock: crate::archive::Clock::default() };
+            Process { cluster: self.cluster.clone(), index: 0, id: 0, clock: crate::time::clock::Clock::default() };
         ledger::decode(&crate::archive::host::Host::record(&process))
     }
 
@@ -104,7 +104,7 @@ impl Site {
 
     pub(super) fn run(&mut self, index: usize) {
         let (cluster, id) = (self.cluster.clone(), simulated::number() as u32);
-        let process = Arc::new(Process { cluster, index, id, clock: crate::archive::Clock::default() });
+        let process = Arc::new(Process { cluster, index, id, clock: crate::time::clock::Clock::default() });
         let (destination, data_dir) = (self.ground.archive.clone(), self.ground.scratch.to_path_buf());
         let member = Arc::new(Member {
             host: process.clone(),

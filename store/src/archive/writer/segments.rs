@@ -5,7 +5,6 @@ use std::io;
 use tokio::time::Instant;
 
 use super::super::catalog::Part;
-use super::super::clock::SKEW_MAX;
 use super::super::ledger::Ledger;
 use super::super::record::Break;
 use super::super::segment::{FULL_BYTES, Segment, entry_bytes};
@@ -16,6 +15,7 @@ use crate::apply::stamp::Stamp;
 use crate::log::Entry;
 use crate::planted::{self, NamedBug};
 use crate::raft;
+use crate::time::clock::SKEW_MAX;
 
 /// So many bytes do not wait for the interval.
 const EARLY_BYTES: usize = 4 << 20;

@@ -17,13 +17,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::{Purpose, buckets, write_database};
-use crate::apply::meta;
 use crate::engine::Snapshot;
 use crate::fence::Fence;
+use crate::files::failed;
 use crate::member::{self, Members};
+use crate::meta;
 use crate::migration::backend::Backend;
 use crate::migration::{Digest, Error, inspect};
-use crate::recovery::failed;
 
 /// How far etcd's log begins after the fence. A simple token names the index of its login, and etcd holds a request until it has
 /// applied that index. So it must be above those of the logins during the fence, for their tokens to be rejected at once.
@@ -70,7 +70,7 @@ pub(crate) fn export_snap_dir(state: &dyn Snapshot, etcd: &EtcdCluster, director
     write_database(state, &etcd.members, etcd.position(), Purpose::Member, &mut file)?;
     file.sync_all()?;
     let snapshot = etcd.seed().snap(v2_store(state, etcd)?.to_string().into_bytes());
-    crate::raft::replace_file(&directory.join(snap::file_name(etcd.position())), &snapshot)?;
+    crate::files::replace_file(&directory.join(snap::file_name(etcd.position())), &snapshot)?;
     let summary = inspect(&path, Digest::Ignored, None).map_err(failed)?.summary;
     Ok((summary.header.revision, content_hash(&path).map_err(failed)?))
 }

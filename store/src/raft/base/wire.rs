@@ -19,54 +19,12 @@ use super::types::{
     StoredMembership, TransferError, TransferRequest, TransferResponse, Vote, VoteRequest, VoteResponse, log_id,
     term_of,
 };
-use crate::member::{Seat, Seats};
+use crate::member::{MembershipRecord, Seat, Seats};
+pub(crate) use crate::record::Error;
+use crate::record::{Result, get_bytes, get_term_and_index, get_u8, get_u32, get_u64, need};
 
 const BLANK: u8 = 0;
 const MEMBERSHIP: u8 = 254;
-
-/// Bytes that are no record of this form.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Error {
-    /// Ends too early, or a length runs past the end.
-    #[error("raft record is truncated")]
-    Truncated,
-    /// A tag that this binary does not know.
-    #[error("raft record has unknown tag {0}")]
-    Tag(u8),
-    /// A membership that openraft refuses.
-    #[error("raft membership is invalid: {0}")]
-    Membership(String),
-    /// A URL that is no UTF-8.
-    #[error("raft membership has a URL that is not valid UTF-8")]
-    Text,
-}
-
-type Result<T> = std::result::Result<T, Error>;
-
-fn need(buf: &Bytes, bytes: usize) -> Result<()> {
-    if buf.remaining() < bytes { Err(Error::Truncated) } else { Ok(()) }
-}
-
-fn get_u8(buf: &mut Bytes) -> Result<u8> {
-    need(buf, 1)?;
-    Ok(buf.get_u8())
-}
-
-fn get_u32(buf: &mut Bytes) -> Result<u32> {
-    need(buf, 4)?;
-    Ok(buf.get_u32())
-}
-
-fn get_u64(buf: &mut Bytes) -> Result<u64> {
-    need(buf, 8)?;
-    Ok(buf.get_u64())
-}
-
-fn get_bytes(buf: &mut Bytes) -> Result<Bytes> {
-    let length = get_u32(buf)? as usize;
-    need(buf, length)?;
-    Ok(buf.split_to(length))
-}
 
 fn put_bytes(bytes: &[u8], out: &mut BytesMut) {
     out.put_u32(u32::try_from(bytes.len()).expect("records are bounded far below 4 GiB"));
@@ -85,11 +43,7 @@ pub(crate) fn put_log_id(id: Option<&LogId>, out: &mut BytesMut) {
 }
 
 pub(crate) fn get_log_id(buf: &mut Bytes) -> Result<Option<LogId>> {
-    match get_u8(buf)? {
-        0 => Ok(None),
-        1 => Ok(Some(log_id(get_u64(buf)?, get_u64(buf)?))),
-        tag => Err(Error::Tag(tag)),
-    }
+    Ok(get_term_and_index(buf)?.map(|(term, index)| log_id(term, index)))
 }
 
 pub(crate) fn put_vote(vote: &Vote, out: &mut BytesMut) {
@@ -121,19 +75,8 @@ fn put_membership(membership: &Membership, out: &mut BytesMut) {
 }
 
 fn get_membership(buf: &mut Bytes) -> Result<Membership> {
-    let mut configs = Vec::new();
-    for _ in 0..get_u32(buf)? {
-        let ids = (0..get_u32(buf)?).map(|_| get_u64(buf)).collect::<Result<BTreeSet<_>>>()?;
-        configs.push(ids);
-    }
-    let mut nodes = BTreeMap::new();
-    for _ in 0..get_u32(buf)? {
-        let id = get_u64(buf)?;
-        let urls = (0..get_u32(buf)?)
-            .map(|_| String::from_utf8(get_bytes(buf)?.to_vec()).map_err(|_| Error::Text))
-            .collect::<Result<Vec<_>>>()?;
-        nodes.insert(id, Peer { urls });
-    }
+    let MembershipRecord { configs, urls } = MembershipRecord::get(buf)?;
+    let nodes: BTreeMap<_, _> = urls.into_iter().map(|(id, urls)| (id, Peer { urls })).collect();
     Membership::new(configs, nodes).map_err(|error| Error::Membership(error.to_string()))
 }
 

@@ -13,10 +13,11 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use super::harness::Cluster;
-use crate::apply::{Applier, Tables, meta};
+use crate::apply::{Applier, Tables};
 use crate::engine::mem::MemEngine;
 use crate::engine::{Batch, Engine, Error, Family, Snapshot};
 use crate::lease::Lessor;
+use crate::meta;
 use crate::metrics::Metrics;
 use crate::mvcc::{self, Mvcc};
 use crate::watch::{self, Hub};

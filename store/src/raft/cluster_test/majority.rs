@@ -6,8 +6,8 @@ use tokio::time::{sleep, timeout};
 
 use super::MS;
 use super::harness::Cluster;
-use crate::apply::meta;
 use crate::member::version;
+use crate::meta;
 use crate::simulated::{DiskFaults, replace_disk_faults};
 
 const SNAPSHOT_PATH: &str = "/fairlead.peer.v1.Snapshot/Install";

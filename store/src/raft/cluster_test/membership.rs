@@ -8,8 +8,8 @@ use tonic::Status;
 
 use super::MS;
 use super::harness::{Cluster, peer_url};
-use crate::apply::meta;
 use crate::config::{ClusterState, InitialCluster, Url};
+use crate::meta;
 use crate::raft::wire;
 
 /// Longer than the strict check wants peers to have been connected.

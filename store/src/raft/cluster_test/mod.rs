@@ -31,9 +31,10 @@ use tonic::metadata::BinaryMetadataValue;
 use tonic::{Code, Request};
 
 use self::harness::{Cluster, peer_url};
-use crate::apply::{BatchId, encode_header, meta};
+use crate::apply::{BatchId, encode_header};
 use crate::config::{InitialCluster, Url};
 use crate::engine::Engine;
+use crate::meta;
 
 const MS: Duration = Duration::from_millis(1);
 

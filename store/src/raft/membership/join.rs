@@ -10,6 +10,7 @@ use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::config::{Config, Url, same_addresses};
+use crate::data_dir::Joined;
 use crate::member::Listed;
 use crate::raft::base::timing::Timing;
 use crate::raft::peers::{Dial, Fetched, fetch_members};
@@ -21,13 +22,6 @@ const RETRY: Duration = Duration::from_millis(200);
 pub(super) const REPLACE_ADVICE: &str = "replace the member with `fairlead member repair --data-dir DIR --name NAME`, \
     and add --force if the directory has old data; see docs/runbooks/lost-disk.md. If the other members have no quorum, see \
     docs/runbooks/lost-quorum.md instead";
-
-/// The ids that the cluster has for this member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Joined {
-    pub(crate) cluster: u64,
-    pub(crate) member: u64,
-}
 
 /// Queries the other members of `--initial-cluster`. `None`: a peer is older than membership changes, so this member can only
 /// be a founder, and the ids follow from the flags.

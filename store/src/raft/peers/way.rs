@@ -8,13 +8,8 @@ use http::{Request, Response};
 use tonic::body::Body;
 use tonic::transport::Channel;
 use tower::Service;
-use tower::util::BoxCloneSyncService;
 
-/// Why a call found no way, or no answer. An error of the system is among its causes.
-pub type Failure = Box<dyn std::error::Error + Send + Sync>;
-
-/// What answers gRPC requests in this process.
-pub type InProcess = BoxCloneSyncService<Request<Body>, Response<Body>, Failure>;
+pub use crate::net::fabric::{Failure, InProcess};
 
 /// A way to one address; clones share it.
 #[derive(Clone, Debug)]

@@ -7,8 +7,9 @@ use bytes::Bytes;
 
 use super::Replica;
 use crate::apply::stamp::Stamp;
-use crate::archive::{Clock, Time};
 use crate::member::version;
+use crate::time::Time;
+use crate::time::clock::Clock;
 
 /// Shared by the archive, the appender and the log's retention.
 #[derive(Default)]

@@ -15,14 +15,12 @@ use bytes::Bytes;
 use openraft::RaftSnapshotBuilder;
 
 use super::state_dir::{Generation, StateDir};
-use crate::apply::meta;
 use crate::data_dir::INCOMING_PREFIX;
 use crate::engine;
+use crate::meta;
 use crate::metrics::{Disk, Metrics};
-use crate::migration;
 use crate::raft::base::types::{SnapshotMeta, TypeConfig, log_id, term_of};
 use crate::raft::base::wire;
-use crate::rpc::{Snapshots, StreamBackup};
 use crate::simulated;
 use crate::snapshot_file::{self, AppliedId, Header};
 
@@ -80,7 +78,7 @@ impl Exporter {
         Ok(())
     }
 
-    fn write_file(&self, snapshot: &dyn engine::Snapshot) -> io::Result<File> {
+    pub(crate) fn write_file(&self, snapshot: &dyn engine::Snapshot) -> io::Result<File> {
         let mut file = tempfile::tempfile_in(&self.folder)?;
         let mut buffered = BufWriter::with_capacity(EXPORT_BUFFER_BYTES, &mut file);
         self.write(snapshot, &mut buffered)?;
@@ -88,47 +86,6 @@ impl Exporter {
         drop(buffered);
         file.rewind()?;
         Ok(file)
-    }
-}
-
-impl Snapshots for Exporter {
-    fn create(&self) -> io::Result<File> {
-        self.write_file(&*self.state.engine().snapshot())
-    }
-
-    fn begin(self: Arc<Self>) -> Box<dyn FnOnce() -> io::Result<File> + Send> {
-        match self.state.engine().shared_snapshot() {
-            Some(snapshot) => Box::new(move || self.write_file(&*snapshot)),
-            None => Box::new(move || self.create()),
-        }
-    }
-
-    /// etcd's form: a bbolt database and its SHA-256.
-    fn begin_backup(self: Arc<Self>, into: Option<File>) -> Box<dyn FnOnce() -> io::Result<File> + Send> {
-        let shared = self.state.engine().shared_snapshot();
-        Box::new(move || {
-            let mut file = into.map_or_else(|| tempfile::tempfile_in(&self.folder), Ok)?;
-            match shared {
-                Some(snapshot) => migration::export(&*snapshot, &mut file)?,
-                None => migration::export(&*self.state.engine().snapshot(), &mut file)?,
-            }
-            Ok(file)
-        })
-    }
-
-    fn begin_stream(self: Arc<Self>) -> StreamBackup {
-        let shared = self.state.engine().shared_snapshot();
-        Box::new(move |announce, out| {
-            let mut stream = |state: &dyn engine::Snapshot| {
-                let export = migration::StreamedExport::of(state)?;
-                announce(export.bytes());
-                export.write(out)
-            };
-            match shared {
-                Some(snapshot) => stream(&*snapshot),
-                None => stream(&*self.state.engine().snapshot()),
-            }
-        })
     }
 }
 
@@ -214,7 +171,8 @@ impl Staging {
                 _ => io::Error::other(error),
             })?;
             let generation = state.stage().map_err(io::Error::other)?;
-            let summary = snapshot_file::load(&path, &**generation.engine()).map_err(io::Error::other)?;
+            let summary = snapshot_file::load_scope(&path, &**generation.engine(), snapshot_file::Scope::ALL)
+                .map_err(io::Error::other)?;
             let meta = meta_of(&summary.header).map_err(io::Error::other)?;
             Ok((meta, generation))
         });

@@ -11,6 +11,7 @@ use crate::engine::mem::MemEngine;
 use crate::engine::{Batch, Engine, Family, schema};
 use crate::mvcc::{self, Mvcc, Writer};
 use crate::raft::OpenEngine;
+use crate::rpc::Snapshots;
 use crate::snapshot_file::{BLOCK_BYTES_TARGET, Scope, Summary};
 
 struct Member {
@@ -94,7 +95,7 @@ fn verify(file: impl Read + Seek) -> Result<Summary, snapshot_file::Error> {
 
 #[test]
 fn export_is_complete_beside_a_compaction_a_defragmentation_and_an_install() {
-    for open in [in_memory(), crate::rocks_engine()] {
+    for open in [in_memory(), crate::engine::open::rocks_engine()] {
         let mut member = Member::new(open);
         member.put(10);
         let exporter = Arc::clone(&member.exporter);
@@ -120,7 +121,7 @@ fn export_is_complete_beside_a_compaction_a_defragmentation_and_an_install() {
 
 #[test]
 fn a_streamed_backup_equals_the_file() {
-    let mut member = Member::new(crate::rocks_engine());
+    let mut member = Member::new(crate::engine::open::rocks_engine());
     for is_compacted in [false, true] {
         member.put(7);
         if is_compacted {

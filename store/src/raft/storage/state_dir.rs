@@ -10,16 +10,15 @@
 //! whole, after it the new one. Generations that are not current are removed at start.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 
+pub use crate::engine::open::OpenEngine;
 use crate::engine::{self, Engine};
+use crate::files::replace_file;
 
 const OUTGOING_PREFIX: &str = "outgoing-";
-
-/// Opens an engine in a folder. Seam: a simulation opens one in memory.
-pub type OpenEngine = Arc<dyn Fn(&Path) -> Result<Arc<dyn Engine>, engine::Error> + Send + Sync>;
 
 /// What went wrong with the folder.
 #[derive(Debug, thiserror::Error)]
@@ -166,16 +165,6 @@ fn generations(root: &Path) -> Result<Vec<u64>, Error> {
     let entries = fs::read_dir(root).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     let entries = entries.map_err(|source| Error::Io { operation: "list", path: root.to_owned(), source })?;
     Ok(entries.iter().filter_map(|entry| parse(entry.file_name().to_str()?)).collect())
-}
-
-/// Replaces a small file atomically and durably.
-pub(crate) fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
-    let part = path.with_extension("part");
-    let mut file = File::create(&part)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    fs::rename(&part, path)?;
-    File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
 }
 
 fn name(number: u64) -> String {

@@ -19,13 +19,13 @@ use super::lineage;
 use super::lineage::Lineage;
 use super::snapshot::{Builder, SnapshotData};
 use super::state_dir::StateDir;
-use crate::apply::{self, Applier, meta};
+use crate::apply::{self, Applier};
 use crate::engine::{Engine, Family};
 use crate::metrics::Metrics;
 use crate::raft::base::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig, log_id, term_of};
 use crate::raft::base::wire;
 use crate::watch::{Hub, INLINE_EVENTS_MAX, RevisionEvents};
-use crate::{member, simulated};
+use crate::{member, meta, simulated};
 
 type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotData>;
 

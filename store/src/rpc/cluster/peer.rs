@@ -8,12 +8,11 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use bytes::Bytes;
 use http::StatusCode;
 use tonic::{Code, Status};
 
 use super::change::{self, node};
-use crate::member::{Listed, corruption};
+use crate::member::Listed;
 use crate::raft::{CLUSTER_ID_HEADER, MEMBERS_PATH, put_version};
 use crate::rpc::Context;
 
@@ -24,7 +23,7 @@ pub(super) const UPGRADE_PATH: &str = "/members/upgrade-without";
 
 const REQUEST_BYTES_MAX: usize = 1024;
 
-pub(super) fn routes(ctx: Context) -> Router {
+pub(super) fn routes(ctx: Context, for_members: Router<Context>) -> Router {
     let versioned = async |mut response: Response| {
         put_version(response.headers_mut());
         response
@@ -32,8 +31,7 @@ pub(super) fn routes(ctx: Context) -> Router {
     Router::new()
         .route(&format!("{PROMOTE_PATH}/{{id}}"), post(promote))
         .route(&format!("{UPGRADE_PATH}/{{id}}"), post(upgrade))
-        .route(corruption::PATH, post(hash))
-        .route(crate::archive::WISHES_PATH, post(wishes))
+        .merge(for_members)
         .route_layer(middleware::from_fn_with_state(ctx.clone(), admit))
         .route(MEMBERS_PATH, get(list))
         .route_layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX))
@@ -74,20 +72,5 @@ async fn promote(State(ctx): State<Context>, Path(id): Path<u64>) -> Response {
 async fn upgrade(State(ctx): State<Context>, Path(id): Path<u64>) {
     if let Ok(node) = node(&ctx) {
         node.upgrade_without(id).await;
-    }
-}
-
-async fn wishes(State(ctx): State<Context>) -> Response {
-    Json(crate::archive::wishes(&ctx.extras().options)).into_response()
-}
-
-async fn hash(State(ctx): State<Context>, body: Bytes) -> Response {
-    let request: corruption::HashRequest = match serde_json::from_slice(&body) {
-        Ok(request) => request,
-        Err(error) => return (StatusCode::BAD_REQUEST, error.to_string()).into_response(),
-    };
-    match corruption::respond(&ctx, request.revision).await {
-        Ok(digest) => Json(digest).into_response(),
-        Err(reason) => (StatusCode::INTERNAL_SERVER_ERROR, reason).into_response(),
     }
 }

@@ -72,7 +72,7 @@ impl Problem {
         Problem::new(Part::Log, Kind::Missing, directory, reason)
     }
 
-    pub(super) fn of_log(directory: &Path, error: &log::Error) -> Problem {
+    pub(crate) fn of_log(directory: &Path, error: &log::Error) -> Problem {
         let problem = |kind, path, reason: &str| Problem::new(Part::Log, kind, path, reason);
         match error {
             log::Error::Io { path, source, .. } => Problem::io(Part::Log, path, source),
@@ -91,7 +91,7 @@ impl Problem {
 
     /// The error of a start that has found this problem.
     pub(crate) fn refusal(&self, data_dir: &Path, wal_dir: Option<&Path>) -> data_dir::Error {
-        let flags = crate::recovery::directory_flags(data_dir, wal_dir);
+        let flags = crate::shell::directory_flags(data_dir, wal_dir);
         let repair = format!("run `fairlead doctor {flags}` and then `fairlead member repair {flags}`");
         let advice = match self.kind {
             Kind::NewerFormat => "start the newer binary that wrote it".to_owned(),

@@ -2,18 +2,13 @@
 
 use fairlead_proto::served::etcdserverpb as pb;
 
-use crate::apply::Command;
+use crate::command::Command;
 use crate::config::Config;
 use crate::raft::{self, Consensus, Handle};
-use crate::{Error, rpc};
+use crate::rpc;
 
 /// Publishes this member's name and client URLs, and says that it is ready.
-pub(crate) async fn publish(
-    config: Config,
-    membership: raft::Membership,
-    handle: Handle,
-    context: rpc::Context,
-) -> Result<(), Error> {
+pub(crate) async fn publish(config: Config, membership: raft::Membership, handle: Handle, context: rpc::Context) {
     let texts = |urls: &[crate::config::Url]| urls.iter().map(ToString::to_string).collect::<Vec<_>>();
     let member = pb::Member {
         id: membership.member,
@@ -28,7 +23,7 @@ pub(crate) async fn publish(
     loop {
         let proposed = tokio::select! {
             biased;
-            () = context.shutdown.cancelled() => return Ok(()),
+            () = context.shutdown.cancelled() => return,
             proposed = handle.propose(command.clone()) => proposed,
         };
         match proposed {
@@ -47,7 +42,7 @@ pub(crate) async fn publish(
     }
     while let Err(error) = handle.confirmed().await {
         if error == raft::Unserved::Stopped {
-            return Ok(());
+            return;
         }
     }
     context.recovered();
@@ -59,5 +54,4 @@ pub(crate) async fn publish(
     );
     let clients = texts(&config.listen_client_urls).join(",");
     tracing::info!(target: "store", clients, "ready to serve client requests");
-    Ok(())
 }

@@ -11,7 +11,7 @@ use fairlead_proto::served::etcdserverpb as pb;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use crate::apply::Command;
+use crate::command::Command;
 use crate::mvcc;
 use crate::raft::Handle;
 use crate::rpc::Context;

@@ -8,10 +8,10 @@ use tokio::time::Instant;
 use super::Time;
 
 /// Leaders' clocks may differ by this much before their times count as out of order.
-pub(super) const SKEW_MAX: Duration = Duration::from_secs(1);
+pub(crate) const SKEW_MAX: Duration = Duration::from_secs(1);
 
 /// A longer jump forward is time that no leader has seen. After a longer jump back, one of the two clocks was wrong.
-pub(super) const JUMP_MIN: Duration = Duration::from_secs(10);
+pub(crate) const JUMP_MIN: Duration = Duration::from_secs(10);
 
 /// Holds the majority's time at one instant, while the own clock differs from it.
 #[derive(Debug, Default)]
@@ -25,14 +25,14 @@ impl Clock {
     }
 
     /// The majority is `offset` microseconds ahead of `own`.
-    pub(super) fn correct(&self, own: Time, offset: i64) {
+    pub(crate) fn correct(&self, own: Time, offset: i64) {
         *self.0.lock().expect("no holder panics") = (offset != 0).then(|| (own.plus(offset), Instant::now()));
     }
 }
 
 /// How far a majority of the `voters` is ahead of the own clock, in microseconds: 0 if that is one of them, and `None` if no
 /// majority agrees. `offsets` are those of the other voters that have responded.
-pub(super) fn majority_offset(offsets: &[i64], voters: usize) -> Option<i64> {
+pub(crate) fn majority_offset(offsets: &[i64], voters: usize) -> Option<i64> {
     let all = || std::iter::once(&0).chain(offsets);
     let agree = |a: i64, b: i64| u128::from(a.abs_diff(b)) <= SKEW_MAX.as_micros() / 2;
     all().copied().find(|one| all().filter(|other| agree(*one, **other)).count() > voters / 2)

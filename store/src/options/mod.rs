@@ -1,6 +1,10 @@
 //! Settings beyond [`Config`](crate::config::Config), by feature.
 
-use crate::{archive, auth, backup, http, member};
+pub(crate) mod archive;
+pub(crate) mod backup;
+pub(crate) mod http;
+
+use crate::{auth, member};
 
 /// Settings for [`Store::build_with`](crate::Store::build_with). The defaults are etcd's.
 #[derive(Clone, Debug, Default)]

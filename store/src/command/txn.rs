@@ -85,7 +85,7 @@ fn field(bytes: &mut Bytes) -> Result<Bytes, Error> {
 }
 
 /// Whether members before cluster version 3 would fail to decode `txn`.
-pub(super) fn is_deep(txn: &pb::TxnRequest) -> bool {
+pub(crate) fn is_deep(txn: &pb::TxnRequest) -> bool {
     message_depth(txn) > PROST_DEPTH_MAX
 }
 

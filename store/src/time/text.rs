@@ -14,7 +14,7 @@ const CIVIL_FORMATS: [&str; 4] =
     ["%a %b %e %H:%M:%S %Y", "%a %b %e %I:%M:%S %p %Y", "%a %e %b %Y %H:%M:%S", "%a %e %b %Y %I:%M:%S %p"];
 
 /// `local` is asked for only if the text has a zone's abbreviation.
-pub(super) fn parse(text: &str, now: Timestamp, local: fn() -> TimeZone) -> Result<Timestamp, &'static str> {
+pub(crate) fn parse(text: &str, now: Timestamp, local: fn() -> TimeZone) -> Result<Timestamp, &'static str> {
     let text = Some(text.trim()).filter(|it| it.len() <= TEXT_BYTES_MAX).ok_or(EXPECTED)?;
     let exact = || text.parse().ok().or_else(|| Some(rfc2822::parse(text).ok()?.timestamp()));
     exact().or_else(|| since_1970(text)).or_else(|| ago(text, now)).or_else(|| with_zone(text, local)).ok_or(EXPECTED)

@@ -9,10 +9,10 @@ use std::{fs, io};
 
 use rustix::fs::{Access, AtFlags, CWD, StatxAttributes, StatxFlags};
 
-use super::staged::{self, Manifest};
-use super::{Fence, Prepared, Report};
 use crate::config::Config;
 use crate::engine::Snapshot;
+use crate::fence::{Fence, Prepared, Report};
+use crate::migration::staged::{self, Manifest};
 use crate::migration::{self, EtcdCluster};
 use crate::rpc::Context;
 use crate::{data_dir, simulated};
@@ -37,7 +37,7 @@ pub(crate) struct Preparer {
 
 /// Runs until shutdown. Touches no file in a cluster that was never fenced.
 pub(crate) async fn run(ctx: Context) {
-    let (mut fences, preparer) = (ctx.members.fence().record.subscribe(), &ctx.extras().preparer);
+    let (mut fences, preparer) = (ctx.members.fence().subscribe(), &ctx.extras().preparer);
     let reconciling = async {
         loop {
             let wanted = *fences.borrow_and_update();

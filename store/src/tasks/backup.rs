@@ -10,8 +10,8 @@ use std::time::{Duration, SystemTime};
 use prometheus::{IntCounter, IntGauge, Registry};
 use tokio::time::Instant;
 
-use super::Settings;
-use super::directory::{Backup, Directory};
+use crate::backup::Settings;
+use crate::backup::directory::{Backup, Directory};
 use crate::rpc::Context;
 use crate::simulated;
 

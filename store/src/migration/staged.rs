@@ -7,9 +7,9 @@ use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
-use super::Prepared;
+use super::EtcdCluster;
 use crate::data_dir::is_present;
-use crate::migration::EtcdCluster;
+use crate::fence::Prepared;
 
 pub(crate) const NAME: &str = "member.for-etcd";
 /// Its name while it is incomplete.
@@ -40,7 +40,7 @@ impl Manifest {
     }
 
     pub(crate) fn write(&self, directory: &Path) -> io::Result<()> {
-        crate::raft::replace_file(&directory.join(MANIFEST), &serde_json::to_vec_pretty(self)?)
+        crate::files::replace_file(&directory.join(MANIFEST), &serde_json::to_vec_pretty(self)?)
     }
 }
 

@@ -28,6 +28,9 @@ pub(crate) const DOWNGRADE: &[u8] = b"downgrade";
 /// Key of the archive's record: its generation u64, big-endian, and JSON.
 pub(crate) const ARCHIVE: &[u8] = b"archive";
 
+/// Front of the keys of the table of applied batches. A member id and a boot number follow.
+pub(crate) const BATCHES: &[u8] = b"batch/";
+
 /// Front of the keys of removed members; the member id follows, big-endian. The value is empty.
 const REMOVED: &[u8] = b"removed/";
 

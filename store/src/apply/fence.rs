@@ -1,0 +1,44 @@
+//! What is applied while the [fence](crate::fence) is set, and the proposal that sets or cancels it.
+
+use prost::Message as _;
+
+use super::{Command, Proposal, Tables};
+use crate::engine::{Batch, Family};
+use crate::fence::{Fence, KEY};
+use crate::member::Answer;
+
+/// Whether `proposal` is applied while the fence is set. None of these changes anything that etcd's directory holds.
+pub(crate) fn admits(proposal: &Proposal) -> bool {
+    match proposal {
+        Proposal::Fence(_) => true,
+        Proposal::Command(command) => admits_command(command),
+        // Root has to log in to cancel.
+        Proposal::Auth(change) => change.is_login(),
+        Proposal::Cluster(change) => change.is_archive_record(),
+        Proposal::Stamped(..) | Proposal::Once(..) => false,
+    }
+}
+
+/// A member cannot start without publishing itself.
+pub(crate) fn admits_command(command: &Command) -> bool {
+    matches!(command, Command::MemberPublish { .. } | Command::Alarm(_))
+}
+
+/// Applies the proposal `next`, which is in the entry at `index`.
+pub(crate) fn apply(next: Fence, index: u64, tables: &Tables, batch: &mut Batch) -> Answer {
+    let (mirror, next) = (tables.members.fence(), Fence { index, ..next });
+    if !next.follows(mirror.get()) {
+        return Answer::Conflict;
+    }
+    batch.put(Family::Meta, KEY, next.encode_to_vec());
+    mirror.replace(next);
+    if next.is_set() {
+        // The next sample of the leader's fitness would stop the clock too, but renewals fail from now on.
+        let mut lessor = tables.lessor.lock().expect("no holder panics");
+        lessor.age_for(tokio::time::Instant::now(), std::time::Duration::ZERO);
+        tracing::warn!(target: "apply", index, "set the fence for the move back to etcd; rejecting writes, lease renewals and linearizable reads");
+    } else {
+        tracing::info!(target: "apply", index, "cancelled the fence");
+    }
+    Answer::Accepted
+}

@@ -1,0 +1,5 @@
+//! A member's background tasks that need its whole [`Context`](crate::rpc::Context).
+
+pub(crate) mod announce;
+pub(crate) mod backup;
+pub(crate) mod corruption;
