@@ -20,7 +20,7 @@ pub(crate) fn admits(proposal: &Proposal) -> bool {
 }
 
 /// A member cannot start without publishing itself.
-pub(crate) fn admits_command(command: &Command) -> bool {
+fn admits_command(command: &Command) -> bool {
     matches!(command, Command::MemberPublish { .. } | Command::Alarm(_))
 }
 

@@ -156,9 +156,8 @@ impl Host for Running {
     }
 
     async fn propose(&self, record: Bytes) -> io::Result<()> {
-        let node = self.ctx.extras().node.as_ref().ok_or_else(|| io::Error::other("this member has no Raft"))?;
         let proposal = Proposal::Cluster(member::Change::replace_archive_record(record));
-        match node.submit(proposal, &Trace::default()).await.map(|reply| reply.answer) {
+        match self.ctx.log().replicate(proposal, &Trace::default()).await.map(|reply| reply.answer) {
             Ok(Answer::Cluster(member::Answer::Accepted)) => Ok(()),
             Ok(_) => Err(io::Error::other("the timeline's record has changed meanwhile")),
             Err(error) => Err(io::Error::other(format!("cannot agree on the timeline's record: {error}"))),

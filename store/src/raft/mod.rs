@@ -28,6 +28,7 @@ mod peer_test;
 
 pub use base::consensus::{Consensus, LeaseTime, MemberId, RaftStatus, Unserved};
 pub use base::error::Error;
+pub(crate) use base::replicate::{CommandsOnly, Replicate};
 pub use base::trace::{Spent, Trace};
 pub(crate) use base::wire;
 pub(crate) use feed::{Feed, History};

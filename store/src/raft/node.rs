@@ -10,6 +10,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::watch;
 
 use super::base::consensus::{Consensus, LeaseTime, MemberId, RaftStatus, Unserved};
+use super::base::replicate::Replicate;
 use super::base::trace::Trace;
 use super::leadership::{Leadership, transfer};
 use super::leases::Leases;
@@ -109,10 +110,6 @@ impl Node {
         self.peers.locked_out()
     }
 
-    pub(crate) fn cluster_version(&self) -> u32 {
-        self.replica.cluster_version()
-    }
-
     pub(crate) fn log_end(&self) -> (Option<LogId>, Vec<u64>) {
         self.replica.log_end()
     }
@@ -145,11 +142,6 @@ impl Node {
 
     pub(crate) async fn left_behind(&self) {
         self.leadership.left_behind().await;
-    }
-
-    pub(crate) async fn submit(&self, command: Proposal, trace: &Trace) -> Result<Reply, Unserved> {
-        self.confirmed().await?;
-        self.writes.submit(command, trace).await
     }
 
     pub(crate) async fn upgrade_without(&self, member: u64) {
@@ -194,17 +186,29 @@ impl std::ops::Deref for Handle {
 }
 
 #[tonic::async_trait]
+impl Replicate for Handle {
+    async fn replicate(&self, proposal: Proposal, trace: &Trace) -> Result<Reply, Unserved> {
+        // A restored member ends if the old cluster calls before it has published itself.
+        if !matches!(proposal, Proposal::Command(Command::MemberPublish { .. })) {
+            self.confirmed().await?;
+        }
+        self.writes.submit(proposal, trace).await
+    }
+
+    fn cluster_version(&self) -> u32 {
+        self.replica.cluster_version()
+    }
+}
+
+#[tonic::async_trait]
 impl Consensus for Handle {
     async fn propose(&self, command: Command) -> Result<Applied, Unserved> {
         self.propose_traced(command, &Trace::default()).await
     }
 
     async fn propose_traced(&self, command: Command, trace: &Trace) -> Result<Applied, Unserved> {
-        // A restored member ends if the old cluster calls before it has published itself.
-        if !matches!(command, Command::MemberPublish { .. }) {
-            self.confirmed().await?;
-        }
-        self.writes.propose(command, trace).await
+        let reply = self.replicate(self.writes.admit(command)?, trace).await?;
+        reply.into_applied().ok_or(Unserved::Timeout)
     }
 
     async fn read_barrier(&self) -> Result<(), Unserved> {

@@ -49,8 +49,9 @@ impl AuthService {
 
     /// Returns the response's header and the entry's index.
     async fn propose(&self, identity: Option<Identity>, operation: Operation) -> Result<(Header, u64), Status> {
-        let node = self.ctx.extras().node.as_ref();
-        let node = node.ok_or_else(|| Status::unimplemented("fairlead: auth needs a member that a Store has built"))?;
+        if self.ctx.extras().node.is_none() {
+            return Err(Status::unimplemented("fairlead: auth needs a member that a Store has built"));
+        }
         let name = match &operation {
             Operation::UserAdd(r) => &r.name[..],
             Operation::RoleAdd(r) => &r.name[..],
@@ -63,7 +64,7 @@ impl AuthService {
         if change.encoded_len() > self.ctx.limits.request_bytes_max {
             return Err(REQUEST_TOO_LARGE.into());
         }
-        match self.ctx.submit(node, Proposal::Auth(change), &Trace::default()).await? {
+        match self.ctx.submit(Proposal::Auth(change), &Trace::default()).await? {
             Reply { revision, index, answer: Answer::Auth(answer) } => {
                 answer?;
                 Ok((Some(self.ctx.header(revision)), index))

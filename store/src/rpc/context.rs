@@ -30,7 +30,7 @@ use crate::member::Members;
 use crate::metrics::Metrics;
 use crate::mvcc::{Mvcc, Ranged, View};
 use crate::quota::Quota;
-use crate::raft::{Consensus, Handle};
+use crate::raft::{CommandsOnly, Consensus, Handle, Replicate};
 use crate::simulated;
 use crate::watch::Hub;
 
@@ -142,6 +142,7 @@ pub(crate) struct Extras {
 struct Shared {
     parts: Parts,
     extras: Extras,
+    log: Box<dyn Replicate>,
     reads_large: Semaphore,
     raising_no_space: Mutex<()>,
     tasks: TaskTracker,
@@ -174,12 +175,17 @@ impl Context {
         let reads_large = Semaphore::new(parts.limits.reads_large_inflight_max);
         let (raising_no_space, tasks, held_until) = (Mutex::new(()), TaskTracker::new(), watch::Sender::new(None));
         let (ready, durations) = (CancellationToken::new(), Durations::new(&parts.metrics));
+        let log: Box<dyn Replicate> = match &extras.node {
+            Some(node) => Box::new(node.clone()),
+            None => Box::new(CommandsOnly(Arc::clone(&parts.consensus))),
+        };
         let hold = Hold::new(extras.node.is_some());
         let (leader_wait, stopping) = (LeaderWait::new(parts.consensus.watch_leader()), Stopping::new(&parts.shutdown));
         Context {
             shared: Arc::new(Shared {
                 parts,
                 extras,
+                log,
                 reads_large,
                 raising_no_space,
                 tasks,
@@ -272,6 +278,10 @@ impl Context {
 
     pub(crate) fn extras(&self) -> &Extras {
         &self.shared.extras
+    }
+
+    pub(crate) fn log(&self) -> &dyn Replicate {
+        &*self.shared.log
     }
 
     pub(super) fn durations(&self) -> &Durations {

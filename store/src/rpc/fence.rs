@@ -85,14 +85,14 @@ async fn respond(ctx: Context, gate: Option<Gate>, wanted: Option<bool>) -> Resu
 
 /// Returns once the fence is as wanted, as of a moment during the call.
 async fn change(ctx: &Context, is_set: bool) -> Result<(), Status> {
-    let node = super::cluster::node(ctx)?;
+    super::cluster::node(ctx)?;
     ctx.consensus.read_barrier().await?;
     let current = ctx.members.fence().get();
     if current.is_set() != is_set {
         let nonce = ctx.rng.lock().expect("no holder of the lock panics").random();
         let next = Fence { generation: current.generation + 1, nonce, index: 0 };
         // After a conflict, another request has made the same change.
-        ctx.submit(node, Proposal::Fence(next), &Trace::default()).await?;
+        ctx.submit(Proposal::Fence(next), &Trace::default()).await?;
     }
     Ok(())
 }

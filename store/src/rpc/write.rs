@@ -11,7 +11,7 @@ use super::{Context, admission};
 use crate::apply::{Answer, Applied, Command, Proposal, Reply, fence};
 use crate::auth::{self, Identity};
 use crate::member::version;
-use crate::raft::{Handle, Trace};
+use crate::raft::Trace;
 
 /// Between two looks at the cluster version.
 const VERSION_POLL: Duration = Duration::from_millis(20);
@@ -23,18 +23,11 @@ impl Context {
     /// Authorizes and proposes a command that grows the state by about `cost` bytes.
     pub(super) async fn write(&self, command: Command, cost: i64, trace: &Trace) -> Result<Applied, Status> {
         let identity = self.admit(&command, cost).await?;
-        let node = self.extras().node.as_ref();
-        let Some(node) = node.filter(|_| needs_permission(&command)) else {
-            if !fence::admits_command(&command) {
-                self.require_unfenced().await?;
-            }
-            return self.consensus.propose_traced(command, trace).await.map_err(|error| self.unserved(error));
-        };
-        let proposal = match identity {
+        let proposal = match identity.filter(|_| needs_permission(&command)) {
             Some(identity) => Proposal::Stamped(identity, command),
             None => Proposal::Command(command),
         };
-        let Reply { revision, index, answer } = self.submit(node, proposal, trace).await?;
+        let Reply { revision, index, answer } = self.submit(proposal, trace).await?;
         match answer {
             Answer::Command(outcome) => Ok(Applied { revision, index, outcome }),
             Answer::Denied(error) => Err(error.into()),
@@ -72,30 +65,30 @@ impl Context {
         Ok(access.into_identity())
     }
 
-    /// Proposes something that every member must be able to apply.
-    pub(super) async fn submit(&self, node: &Handle, proposal: Proposal, trace: &Trace) -> Result<Reply, Status> {
+    /// Proposes something that every member must be able to apply. Every request that writes passes here.
+    pub(super) async fn submit(&self, proposal: Proposal, trace: &Trace) -> Result<Reply, Status> {
         let needed = proposal.version_needed();
-        if needed > version::FIRST && node.cluster_version() < needed {
-            self.wait_for_version(node, needed).await?;
+        if needed > version::FIRST && self.log().cluster_version() < needed {
+            self.wait_for_version(needed).await?;
         }
         if !fence::admits(&proposal) {
             self.require_unfenced().await?;
         }
-        let reply = node.submit(proposal, trace).await?;
+        let reply = self.log().replicate(proposal, trace).await?;
         if matches!(reply.answer, Answer::Fenced) { Err(FENCED.into()) } else { Ok(reply) }
     }
 
-    async fn wait_for_version(&self, node: &Handle, needed: u32) -> Result<(), Status> {
+    async fn wait_for_version(&self, needed: u32) -> Result<(), Status> {
         self.consensus.read_barrier().await?;
         let raised = async {
-            while node.cluster_version() < needed {
+            while self.log().cluster_version() < needed {
                 tokio::time::sleep(VERSION_POLL).await;
             }
         };
         tokio::time::timeout(VERSION_WAIT_MAX, raised).await.map_err(|_| {
             Status::failed_precondition(format!(
                 "fairlead: this request needs cluster version {needed} and the cluster has {}; upgrade and start every member",
-                node.cluster_version()
+                self.log().cluster_version()
             ))
         })
     }

@@ -36,19 +36,25 @@ struct Table {
     sequences: HashMap<(u64, u64), Arc<Sequence>>,
 }
 
+#[derive(Debug, PartialEq, Eq)]
+enum NoSequence {
+    StaleTerm,
+    TableFull,
+}
+
 impl Appended {
     /// The sequence that batch `id` belongs to in `term`.
-    fn sequence(&self, term: u64, id: BatchId) -> Result<Arc<Sequence>, Outcome> {
+    fn sequence(&self, term: u64, id: BatchId) -> Result<Arc<Sequence>, NoSequence> {
         let mut table = self.0.lock().expect("no holder panics");
         if term < table.term {
-            return Err(Ok(Forwarded::NotAppended));
+            return Err(NoSequence::StaleTerm);
         }
         if term > table.term {
             *table = Table { term, ..Table::default() };
         }
         let proposer = (id.member, id.boot);
         if table.sequences.len() >= PROPOSERS_MAX && !table.sequences.contains_key(&proposer) {
-            return Err(Err(NotProposed::Unsupported));
+            return Err(NoSequence::TableFull);
         }
         Ok(Arc::clone(table.sequences.entry(proposer).or_default()))
     }
@@ -68,7 +74,8 @@ pub(crate) async fn append_once(writes: &Writes, Binding { term, after }: Bindin
     let call = Call { writes, term: Some(term), entry };
     match writes.appended.sequence(term, id) {
         Ok(sequence) => sequence.append(&call, id.batch, after, writes.replica.timing.heartbeat).await,
-        Err(outcome) => outcome,
+        Err(NoSequence::StaleTerm) => Ok(Forwarded::NotAppended),
+        Err(NoSequence::TableFull) => Err(NotProposed::Unsupported),
     }
 }
 
@@ -144,7 +151,7 @@ impl Log for Call<'_> {
 mod tests {
     use super::*;
 
-    fn sequence(appended: &Appended, term: u64, boot: u64) -> Result<Arc<Sequence>, Outcome> {
+    fn sequence(appended: &Appended, term: u64, boot: u64) -> Result<Arc<Sequence>, NoSequence> {
         appended.sequence(term, BatchId { member: 1, boot, batch: 1 })
     }
 
@@ -156,7 +163,7 @@ mod tests {
             ("from another process", 2, 8, Ok(false)),
             ("repeated", 2, 7, Ok(true)),
             ("in a later term", 3, 7, Ok(false)),
-            ("in an earlier term", 2, 7, Err(Ok(Forwarded::NotAppended))),
+            ("in an earlier term", 2, 7, Err(NoSequence::StaleTerm)),
         ] {
             assert_eq!(sequence(&appended, term, boot).map(|it| Arc::ptr_eq(&it, &first)), is_same, "{case}");
         }
@@ -166,7 +173,7 @@ mod tests {
     fn a_full_table_forgets_nothing() {
         let appended = Appended::default();
         let all: Vec<_> = (0..PROPOSERS_MAX as u64).map(|boot| sequence(&appended, 1, boot).unwrap()).collect();
-        assert_eq!(sequence(&appended, 1, u64::MAX).err(), Some(Err(NotProposed::Unsupported)));
+        assert_eq!(sequence(&appended, 1, u64::MAX).err(), Some(NoSequence::TableFull));
         assert!(Arc::ptr_eq(&sequence(&appended, 1, 0).unwrap(), &all[0]));
     }
 }

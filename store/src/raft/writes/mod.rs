@@ -47,15 +47,29 @@ impl Writes {
         request_bytes_max: usize,
     ) -> Self {
         let request_bytes_max = request_bytes_max.min(proposer::COMMAND_BYTES_MAX);
-        let (queue, (appended, founded)) = (Queue::new(proposer::INFLIGHT_BYTES_MAX), Default::default());
-        Self { replica, peers, leadership, reads, queue, appended, founded, request_bytes_max }
+        Self {
+            replica,
+            peers,
+            leadership,
+            reads,
+            queue: Queue::new(proposer::INFLIGHT_BYTES_MAX),
+            appended: appender::Appended::default(),
+            founded: OnceCell::new(),
+            request_bytes_max,
+        }
     }
 
-    pub(super) async fn propose(&self, command: Command, trace: &Trace) -> Result<Applied, Unserved> {
+    /// Checks the size of a command that has not come through the services.
+    pub(super) fn admit(&self, command: Command) -> Result<Proposal, Unserved> {
         if command.body_len() > self.request_bytes_max {
             return Err(Unserved::TooLarge);
         }
-        let reply = self.submit(Proposal::Command(command), trace).await?;
+        Ok(Proposal::Command(command))
+    }
+
+    /// For the leader's own commands on leases.
+    pub(super) async fn propose(&self, command: Command, trace: &Trace) -> Result<Applied, Unserved> {
+        let reply = self.submit(self.admit(command)?, trace).await?;
         reply.into_applied().ok_or(Unserved::Timeout)
     }
 

@@ -84,7 +84,7 @@ async fn decide(ctx: &Context, node: &Handle, request: &Request) -> Result<Step,
         };
         require_version(ctx).await?;
         let step = roster.step(member, seat);
-        let reply = ctx.submit(node, Proposal::Cluster(Change::step(step.clone())), &Trace::default()).await?;
+        let reply = ctx.submit(Proposal::Cluster(Change::step(step.clone())), &Trace::default()).await?;
         if reply.answer == Answer::Cluster(member::Answer::Accepted) {
             return Ok(step);
         }
@@ -130,7 +130,7 @@ async fn require_ready(ctx: &Context, node: &Handle, learner: u64) -> Result<u64
 /// leader raises it without that member. Returns `member`.
 async fn upgrade_without(ctx: &Context, node: &Handle, member: u64) -> u64 {
     let status = node.status();
-    match status.leader.filter(|_| node.cluster_version() < version::OPERATIONS) {
+    match status.leader.filter(|_| ctx.log().cluster_version() < version::OPERATIONS) {
         Some(leader) if leader == status.member => node.upgrade_without(member).await,
         Some(leader) => {
             let path = format!("{UPGRADE_PATH}/{member}");

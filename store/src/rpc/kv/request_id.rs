@@ -60,11 +60,12 @@ impl Context {
         trace: &Trace,
     ) -> Result<(i64, Outcome), Status> {
         // A cluster's epoch never changes, so apply need not check it again.
-        let node = self.extras().node.as_ref().filter(|_| self.members.request_epoch() == Some(epoch));
-        let node = node.ok_or(EXPIRED)?;
+        if self.extras().node.is_none() || self.members.request_epoch() != Some(epoch) {
+            return Err(EXPIRED.into());
+        }
         let (cost, command) = (quota::txn_cost(&txn), Command::Txn(txn.clone()));
         let identity = self.admit(&command, cost).await?;
-        let Reply { revision, answer, .. } = self.submit(node, Proposal::Once(id, identity, command), trace).await?;
+        let Reply { revision, answer, .. } = self.submit(Proposal::Once(id, identity, command), trace).await?;
         match answer {
             Answer::Command(outcome) => Ok((revision, outcome?)),
             Answer::Denied(error) => Err(error.into()),

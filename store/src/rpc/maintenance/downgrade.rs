@@ -49,10 +49,10 @@ pub(super) async fn serve(ctx: &Context, request: &pb::DowngradeRequest) -> Resu
         return Err(INVALID_DOWNGRADE_TARGET_VERSION.into());
     }
     if action != DowngradeAction::Validate {
-        let node = node(ctx)?;
+        node(ctx)?;
         require_version(ctx).await?;
         let change = Change::downgrade_to(target.map(|(major, minor)| format!("{major}.{minor}.0")));
-        let reply = ctx.submit(node, Proposal::Cluster(change), &Trace::default()).await?;
+        let reply = ctx.submit(Proposal::Cluster(change), &Trace::default()).await?;
         if reply.answer != Answer::Cluster(member::Answer::Accepted) {
             return Err(conflict.into());
         }
