@@ -34,7 +34,7 @@ fn incident_of(seed: u64) -> Incident {
 fn every_cell_keeps_all_guarantees() {
     let cells = Incident::matrix().len() as u64;
     assert_eq!((0..cells).map(incident_of).collect::<HashSet<_>>().len() as u64, cells);
-    all_pass("every_cell", seeds(1..6, 1..1 + cells, 1..201), |seed| Plan {
+    all_pass("every_cell", seeds(1..1 + cells, 1..1 + cells, 1..201), |seed| Plan {
         members: if seed % 100 >= 75 { 5 } else { 3 },
         ..alone(seed, incident_of(seed))
     });

@@ -5,14 +5,30 @@ use std::process::Command;
 /// Debian's Selenium is installed for Debian's Python.
 const PYTHON: &str = "/usr/bin/python3";
 
+/// The cases of `Contexts` for faults that lost data or let someone in. `make test` runs only these.
+const CONTEXTS_SAMPLE: [&str; 5] = [
+    "Contexts.test_a_switch_affects_only_its_tab",
+    "Contexts.test_a_tab_does_not_follow_its_contexts_name_to_another_cluster",
+    "Contexts.test_a_fix_reaches_the_cluster_that_is_shown",
+    "Contexts.test_another_users_token_is_not_picked_up",
+    "Contexts.test_an_edit_changes_only_what_the_user_changed",
+];
+
 fn run(class: &str) {
+    run_cases(&[class]);
+}
+
+fn run_cases(names: &[&str]) {
     let succeeds =
         |program: &str, args: &[&str]| Command::new(program).args(args).output().is_ok_and(|out| out.status.success());
     if !succeeds(PYTHON, &["-c", "import selenium"]) || !succeeds("chromedriver", &["--version"]) {
         return fairlead_dev::skip!("needs Debian's chromium, chromium-driver and python3-selenium");
     }
     let mut command = Command::new(PYTHON);
-    command.args(["-B", "tests/dashboard/cases.py", "-v", class]).env("FAIRLEAD_BIN", env!("CARGO_BIN_EXE_fairlead"));
+    command
+        .args(["-B", "tests/dashboard/cases.py", "-v"])
+        .args(names)
+        .env("FAIRLEAD_BIN", env!("CARGO_BIN_EXE_fairlead"));
     let output = command.output().expect("Python runs");
     let report = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{report}");
@@ -28,7 +44,7 @@ fn pages_and_actions_work_for_an_administrator_and_a_user_of_one_namespace() {
 
 #[test]
 fn two_contexts_stay_apart_and_logins_edits_and_summaries_work() {
-    run("Contexts");
+    run_cases(if std::env::var_os("FAIRLEAD_QUICK").is_some() { &CONTEXTS_SAMPLE } else { &["Contexts"] });
 }
 
 #[test]
