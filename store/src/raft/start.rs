@@ -200,7 +200,7 @@ pub(crate) async fn start_with(
     let incarnations = Incarnations::default();
     incarnations.replace(meta::incarnations(&*opened.state.engine().snapshot())?);
     let vote = opened.log.state().vote.map(wire::decode_vote).transpose();
-    let observed = Arc::new(Observed::new(member, vote.map_err(|error| Error::Raft(error.to_string()))?));
+    let observed = Arc::new(Observed::new(vote.map_err(|error| Error::Raft(error.to_string()))?));
     observed.committing(opened.log.state().committed.map(super::storage::log_store::from_log));
     let names: BTreeMap<u64, String> =
         crate::data_dir::initial_ids(config).into_iter().map(|(name, id, _)| (id, name)).collect();
@@ -364,7 +364,6 @@ impl Running {
     pub async fn go(&self, membership: &Membership) -> Result<(), Error> {
         let raft = &self.handle.replica.raft;
         raft.run();
-        first_election::forget_lease(&self.handle.leadership).await;
         let failed = |error: &dyn std::fmt::Display| Error::Raft(error.to_string());
         let founded = raft.is_initialized().await.map_err(|error| failed(&error))?;
         if let Some(initial) = membership.initial.as_ref().filter(|_| !founded) {

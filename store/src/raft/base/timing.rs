@@ -2,7 +2,7 @@
 //!
 //! Unless `failover` is earlier, a follower campaigns when the leader's lease (`election_timeout_max`) and a random part of
 //! [min, max) have passed since it last heard from it. With etcd's defaults (100 ms, 1 s) that is after 1.25 to 1.7 s.
-//! A pre-vote has `election_timeout_min` for its round trip: 400 ms. A sync may take a whole election timeout.
+//! A sync may take a whole election timeout. Calls between members get further time for their distance (`Peers::with_distance`).
 
 use std::time::Duration;
 

@@ -3,6 +3,7 @@
 mod apply;
 mod batches;
 mod checks;
+mod distance;
 mod hand_over;
 mod harness;
 mod joining;
@@ -12,6 +13,7 @@ mod majority;
 mod membership;
 mod old_copies;
 mod request_ids;
+mod restarts;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,15 +1,6 @@
 //! `--initial-election-tick-advance`: a restarted voter does not wait a whole election timeout for a leader that may not exist.
 
 use super::Leadership;
-use crate::raft::base::types::TransferRequest;
-
-/// Ends the lease that openraft gives a restarted follower's last leader. It protects lease reads, which this store does not have.
-pub(crate) async fn forget_lease(leadership: &Leadership) {
-    if let Some(leader) = leadership.replica.observed.position().leader_vote().filter(|_| !leadership.heard.ever()) {
-        // No member has the id 0, so nobody campaigns for this transfer.
-        leadership.replica.raft.handle_transfer_leader(TransferRequest::new(leader, 0, None)).await.ok();
-    }
-}
 
 /// Asks for pre-votes every few heartbeats, until a leader is heard, an election begins or the ordinary timer is due. A
 /// pre-vote is never granted against a live leader, so this disturbs no cluster that has one.

@@ -63,8 +63,10 @@ pub(super) async fn begin_when_ready(leadership: &Leadership, target: u64, patie
         let last = raft.with_raft_state(|state| state.log_ids.last().copied()).await.ok()?;
         has_matched(leadership, target, last).await.then_some(paused)
     };
-    let _paused =
-        timeout(2 * election, drained).await.map_err(|_| Unserved::TransferTimeout)?.ok_or(Unserved::NotLeader)?;
+    let _paused = timeout(leadership.peers.with_distance(2 * election), drained)
+        .await
+        .map_err(|_| Unserved::TransferTimeout)?
+        .ok_or(Unserved::NotLeader)?;
     if begin(leadership, target).await { Ok(()) } else { Err(Unserved::Stopped) }
 }
 
@@ -148,6 +150,7 @@ pub(crate) async fn move_leader(leadership: &Leadership, target: MemberId) -> Re
 /// Hands leadership to the best voter in contact, if this member leads and there is another. Bounded, and tried once in a term.
 pub(crate) async fn step_down(leadership: &Leadership, most: Duration) {
     let (me, began) = (leadership.replica.me, Instant::now());
+    let most = leadership.peers.with_distance(most);
     if leadership.replica.raft.server_metrics().borrow_watched().state == ServerState::Candidate {
         timeout(most / 4, leadership.wait_for_leader()).await.ok();
     }

@@ -58,6 +58,7 @@ impl Peers {
         dials: Dials,
         deadline: Duration,
     ) -> Option<(BTreeSet<u64>, Option<Bulletin>)> {
+        let deadline = self.with_distance(deadline);
         let mut request = Request::new(ProbeRequest {});
         request.metadata_mut().insert(CALL_BACK_KEY, u64::try_from(deadline.as_millis()).ok()?.into());
         if dials == Dials::All {
@@ -75,7 +76,7 @@ impl Peers {
     pub(crate) async fn bulletin_of(&self, peer: u64, deadline: Duration) -> Option<Option<Bulletin>> {
         let mut request = Request::new(ProbeRequest {});
         put_bulletin(request.metadata_mut(), &Bulletin::default());
-        let response = timeout(deadline, self.forward(peer)?.probe(request)).await.ok()?.ok()?;
+        let response = timeout(self.with_distance(deadline), self.forward(peer)?.probe(request)).await.ok()?.ok()?;
         Some(bulletin(response.metadata().as_ref()))
     }
 

@@ -15,6 +15,7 @@ use openraft::network::{Backoff, RPCOption, stream_append_sequential};
 use openraft::raft::{SnapshotResponse, TransferLeaderResponse};
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Status};
@@ -401,8 +402,11 @@ impl RaftNetworkV2<TypeConfig> for Network {
             let (peer, gap_ms) = (MemberId(self.client.target), since.map(|it| it.as_millis() as u64));
             tracing::debug!(target: "raft", %peer, gap_ms, "sending a heartbeat late; this member lacks CPU time or was paused");
         }
-        let (mut raft, deadline, (prev, last)) =
-            (self.client.raft.clone(), self.timing.election, (rpc.prev_log_id, rpc.last_log_id()));
+        let (mut raft, deadline, (prev, last)) = (
+            self.client.raft.clone(),
+            self.peers.with_distance(self.timing.election),
+            (rpc.prev_log_id, rpc.last_log_id()),
+        );
         let beat = async move {
             call(deadline, raft.append(frame), |body| wire::decode_append_response(body, prev, last)).await
         };
@@ -443,9 +447,12 @@ impl RaftNetworkV2<TypeConfig> for Network {
     }
 
     async fn pre_vote(&mut self, rpc: VoteRequest, option: RPCOption) -> RpcResult<VoteResponse> {
-        let frame = self.campaign(&rpc)?;
-        let response = call(option.hard_ttl(), self.client.raft.pre_vote(frame), wire::decode_vote_response).await;
+        let (frame, began) = (self.campaign(&rpc)?, Instant::now());
+        // A response that comes after openraft has begun its next round counts in that one.
+        let deadline = self.peers.with_distance(self.timing.election.max(option.hard_ttl()));
+        let response = call(deadline, self.client.raft.pre_vote(frame), wire::decode_vote_response).await;
         self.log_ballot("pre-vote", &rpc, &response);
+        self.voting.give_way(began).await;
         response
     }
 
@@ -478,7 +485,12 @@ impl RaftNetworkV2<TypeConfig> for Network {
         option: RPCOption,
     ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
         let frame = Frame { body: wire::encode_transfer(&req) };
-        call(option.hard_ttl(), self.client.raft.transfer_leader(frame), wire::decode_transfer_response).await
+        call(
+            self.peers.with_distance(option.hard_ttl()),
+            self.client.raft.transfer_leader(frame),
+            wire::decode_transfer_response,
+        )
+        .await
     }
 
     fn backoff(&self) -> Option<Backoff> {

@@ -38,8 +38,8 @@ pub(crate) struct Contact {
     version: AtomicU32,
     /// Which of its URLs calls use.
     url: AtomicUsize,
-    /// A call to that URL has failed, and there are others.
-    pub(super) url_failed: Notify,
+    /// A call to that URL has failed and there are others, or the peer has called while it counts as down.
+    pub(super) probe_now: Notify,
     link: Mutex<Link>,
     /// The last entry that it acknowledged while this member led the entry's term.
     acknowledged: Mutex<Option<LogId>>,
@@ -65,7 +65,7 @@ impl Contact {
             appended: AtomicU64::new(0),
             version: AtomicU32::new(version::FIRST),
             url: AtomicUsize::new(0),
-            url_failed: Notify::new(),
+            probe_now: Notify::new(),
             link: Mutex::default(),
             acknowledged: Mutex::new(None),
             removed,
@@ -134,7 +134,7 @@ impl Contact {
     }
 
     /// Records the shortest of some round trips. The estimate rises slowly, since a longer one is more often load than distance.
-    pub(super) fn measured(&self, shortest: Duration) {
+    fn measured(&self, shortest: Duration) {
         let mut least = self.least_round_trip.lock().expect("no holder panics");
         *least = Some(least.map_or(shortest, |least| shortest.min(least + least / 4)));
     }
@@ -153,6 +153,8 @@ pub(crate) struct Contacts {
     me: u64,
     families: metrics::Network,
     all: Arc<Mutex<HashMap<u64, Arc<Contact>>>>,
+    /// The longest of the least round trips, in microseconds. Reads and renewals use it, so it takes no lock.
+    farthest: Arc<AtomicU64>,
     pub(super) removed: CancellationToken,
 }
 
@@ -161,7 +163,7 @@ impl Contacts {
         // As in etcd, a member is one of its own known peers.
         let local = format!("{me:x}");
         families.known_peers.with_label_values(&[&local, &local]).set(1);
-        Contacts { me, families, all: Arc::default(), removed: CancellationToken::new() }
+        Contacts { me, families, all: Arc::default(), farthest: Arc::default(), removed: CancellationToken::new() }
     }
 
     /// The way to a member.
@@ -177,6 +179,18 @@ impl Contacts {
         }
         let all = self.all.lock().expect("no holder panics");
         *all.get(&member)?.least_round_trip.lock().expect("no holder panics")
+    }
+
+    /// Records the shortest of some round trips to a member.
+    pub(super) fn measured(&self, contact: &Contact, shortest: Duration) {
+        contact.measured(shortest);
+        let all = self.all.lock().expect("no holder panics");
+        let farthest = all.values().filter_map(|it| *it.least_round_trip.lock().expect("no holder panics")).max();
+        self.farthest.store(farthest.map_or(0, |it| it.as_micros() as u64), Ordering::Relaxed);
+    }
+
+    pub(super) fn farthest(&self) -> Duration {
+        Duration::from_micros(self.farthest.load(Ordering::Relaxed))
     }
 
     /// Drops these members and their series.

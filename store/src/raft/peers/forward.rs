@@ -85,7 +85,7 @@ impl Peers {
     pub(crate) async fn renew_lease(&self, leader: u64, id: i64, budget: Duration) -> Option<Option<i64>> {
         let mut client = self.forward(leader)?;
         let call = client.renew_lease(RenewLeaseRequest { id });
-        let reply = tokio::time::timeout(budget, call).await.ok()?.ok()?.into_inner();
+        let reply = tokio::time::timeout(self.with_distance(budget), call).await.ok()?.ok()?.into_inner();
         reply.confirmed.then_some((reply.ttl > 0).then_some(reply.ttl))
     }
 
@@ -93,7 +93,7 @@ impl Peers {
     pub(crate) async fn lease_time(&self, leader: u64, id: i64, budget: Duration) -> Option<Option<LeaseTime>> {
         let mut client = self.forward(leader)?;
         let call = client.lease_time_to_live(LeaseRemainingRequest { id });
-        let reply = tokio::time::timeout(budget, call).await.ok()?.ok()?.into_inner();
+        let reply = tokio::time::timeout(self.with_distance(budget), call).await.ok()?.ok()?.into_inner();
         let time = LeaseTime { remaining: reply.remaining, granted: reply.granted };
         reply.confirmed.then_some((reply.remaining >= 0).then_some(time))
     }

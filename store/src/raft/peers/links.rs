@@ -76,6 +76,10 @@ impl Peers {
     pub(crate) fn probed_by(&self, peer: u64) -> bool {
         let (contact, now) = (self.contacts().to(peer), Instant::now());
         let mut link = contact.link();
+        // So that a peer that has just started counts as connected from its first call, not from the next retry.
+        if link.connected.is_none() && link.called.is_none() {
+            contact.probe_now.notify_one();
+        }
         link.was_called(now);
         link.is_one_way(now)
     }

@@ -95,7 +95,7 @@ impl Service<Request<Body>> for Called {
 fn failed(contact: &Contact, urls: usize) {
     contact.sent_failures.inc();
     if urls > 1 {
-        contact.url_failed.notify_one();
+        contact.probe_now.notify_one();
     }
 }
 

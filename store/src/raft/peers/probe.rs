@@ -25,6 +25,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const URL_DELAY: Duration = Duration::from_millis(100);
 /// Calls in a row after each probe, the shortest of which measures the distance. A probe itself may have had to connect.
 const DISTANCE_SAMPLES: usize = 8;
+/// No further sample begins after this time, so that a far peer is measured too.
+const SAMPLING_MAX: Duration = Duration::from_millis(250);
+/// The round trips of a call that has to connect first: TCP, TLS and the call itself. A relayed call needs only two.
+const ROUND_TRIPS_PER_CALL: u32 = 3;
 
 /// Probes all peers until shutdown.
 pub(crate) async fn run(peers: Peers, shutdown: CancellationToken) {
@@ -49,13 +53,13 @@ async fn keep_probing(peers: &Peers, member: u64) -> u64 {
         let next = began + if responded { PROBE_INTERVAL } else { RETRY_INTERVAL };
         let measuring = async {
             if responded && let Some(shortest) = shortest_round_trip(peers, member).await {
-                contact.measured(shortest);
+                peers.contacts().measured(&contact, shortest);
             }
             std::future::pending().await
         };
         tokio::select! {
             biased;
-            () = contact.url_failed.notified() => {}
+            () = contact.probe_now.notified() => {}
             () = sleep_until(next) => {}
             () = measuring => {}
         }
@@ -65,7 +69,8 @@ async fn keep_probing(peers: &Peers, member: u64) -> u64 {
 
 async fn shortest_round_trip(peers: &Peers, member: u64) -> Option<Duration> {
     let (mut client, mut shortest) = (peers.forward(member)?, Duration::MAX);
-    for _ in 0..DISTANCE_SAMPLES {
+    let began = Instant::now();
+    for _ in (0..DISTANCE_SAMPLES).take_while(|_| began.elapsed() < SAMPLING_MAX) {
         let sent = Instant::now();
         client.probe(ProbeRequest {}).await.ok()?;
         shortest = shortest.min(sent.elapsed());
@@ -79,7 +84,12 @@ impl Peers {
         self.contacts().least_round_trip(member)
     }
 
-    /// Returns the version of `member`, if it responds within `deadline` at any of its URLs.
+    /// `limit`, which suits near members, with time for the distance to the farthest peer.
+    pub(crate) fn with_distance(&self, limit: Duration) -> Duration {
+        limit + ROUND_TRIPS_PER_CALL * self.contacts().farthest()
+    }
+
+    /// Returns the version of `member`, if it responds within `deadline`, plus the time for its distance, at any of its URLs.
     pub(crate) async fn probe(&self, member: u64, deadline: Duration) -> Option<u32> {
         let clients = Some(self.forward_by_url(member)).filter(|clients| !clients.is_empty())?;
         let contact = &self.contacts().to(member);
@@ -105,8 +115,11 @@ impl Peers {
                 sleep(URL_DELAY).await;
             }
         });
-        let version =
-            timeout(deadline, attempts.collect::<FuturesUnordered<_>>().next()).await.ok().flatten().flatten();
+        let version = timeout(self.with_distance(deadline), attempts.collect::<FuturesUnordered<_>>().next())
+            .await
+            .ok()
+            .flatten()
+            .flatten();
         if contact.link().probed(version.is_some(), Instant::now()) {
             // etcd's message, for which Bitnami's start script waits. A peer responds only to a member that it accepts.
             tracing::info!(

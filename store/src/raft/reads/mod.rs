@@ -17,6 +17,7 @@ mod rounds_test;
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use fairlead_proto::peer::{ReadReply, ReadRequest, read_reply::Value};
 use openraft::async_runtime::watch::WatchReceiver;
@@ -114,8 +115,13 @@ impl Reads {
         if !self.leadership.leads() {
             return None;
         }
-        let Proof { index, led } = timeout(self.replica.timing.election, self.read_round()).await.ok()??;
+        let Proof { index, led } = timeout(self.round_time_max(), self.read_round()).await.ok()??;
         Some((index, led?))
+    }
+
+    /// Among five members, a follower's round includes one of the leader.
+    fn round_time_max(&self) -> Duration {
+        self.peers.with_distance(self.replica.timing.election)
     }
 
     pub(super) fn still_leads(&self, term: u64) -> bool {
@@ -148,7 +154,7 @@ impl Reads {
         if self.replica.observed.position().leader != Some(self.replica.me) {
             return None;
         }
-        let proof = timeout(self.replica.timing.election, self.read_round()).await.ok()??;
+        let proof = timeout(self.round_time_max(), self.read_round()).await.ok()??;
         proof.led.map(|_| proof.index)
     }
 
@@ -190,6 +196,7 @@ pub(super) async fn run(reads: Arc<Reads>, shutdown: CancellationToken) {
             changed = changes.changed() => if changed.is_err() { break } else { None },
             () = &mut tick, if ticking => {
                 ticking = false;
+                rounds.set_timeout(reads.round_time_max());
                 None
             }
         };

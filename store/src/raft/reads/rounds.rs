@@ -129,6 +129,10 @@ impl Rounds {
         Self { timeout, epoch: (0, None), newest: 0, in_flight, voters, paused_until: None }
     }
 
+    pub(super) fn set_timeout(&mut self, timeout: Duration) {
+        self.timeout = timeout;
+    }
+
     /// Whether [`Rounds::step`] must be called every [`OVERDUE`].
     pub(super) fn is_busy(&self) -> bool {
         !self.in_flight.is_empty() || self.paused_until.is_some()

@@ -196,7 +196,7 @@ fn a_new_vote_fails_the_rounds_in_flight() {
 #[test]
 fn a_restarted_leader_does_not_lead() {
     let stored = Some(Vote::new_committed(TERM, 1));
-    let (own, other) = (Observed::new(1, stored).position(), Observed::new(2, stored).position());
+    let (own, other) = (Observed::new(stored).position(), Observed::new(stored).position());
     assert_eq!((own.term, own.leader, other.leader), (TERM, None, Some(1)));
 }
 

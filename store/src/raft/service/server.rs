@@ -175,6 +175,9 @@ impl raft_server::Raft for PeerService {
             None => self.node.replica.raft.pre_vote(vote.clone()).await.map_err(dead)?,
         };
         response.vote_granted &= !self.node.replica.voting.is_paused();
+        if response.vote_granted {
+            self.node.replica.voting.granted_pre_vote(self.node.replica.me, &vote);
+        }
         Ballot { round: "pre-vote", voter: self.node.replica.me, request: &vote }.log(Ok(&response));
         Ok(Response::new(Frame { body: wire::encode_vote_response(&response) }))
     }

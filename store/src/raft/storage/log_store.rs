@@ -114,8 +114,13 @@ impl RaftLogReader<TypeConfig> for LogStore {
         Box::pin(steps.flat_map(stream::iter))
     }
 
+    /// Until a restarted member hears a leader, openraft does not learn who won the stored term. It would give that leader a
+    /// lease, which delays the first election, and which can only be ended for the whole term. The leader's first message starts
+    /// an ordinary lease. No member has the id 0, so nobody else gets a vote in that term.
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        self.log.state().vote.map(|vote| wire::decode_vote(vote).map_err(failed)).transpose()
+        let stored = self.log.state().vote.map(|vote| wire::decode_vote(vote).map_err(failed)).transpose()?;
+        let is_unheard = self.observed.position().leader.is_none();
+        Ok(stored.map(|vote| if vote.committed && is_unheard { Vote::new(vote.leader_id.term, 0) } else { vote }))
     }
 }
 

@@ -39,13 +39,10 @@ pub(crate) struct Observed {
 }
 
 impl Observed {
-    /// Starts from the stored vote of the member `me`. A member that led before a restart does not lead after it.
-    pub(crate) fn new(me: u64, stored: Option<Vote>) -> Self {
-        let observed = Self::default();
-        if let Some(vote) = stored {
-            observed.saving_vote(&Vote { committed: vote.committed && vote.leader_id.voted_for != me, ..vote });
-        }
-        observed
+    /// Starts in the term of the stored vote. Its leader counts only once it has been heard again.
+    pub(crate) fn new(stored: Option<Vote>) -> Self {
+        let position = Position { term: stored.map_or(0, |vote| vote.leader_id.term), ..Position::default() };
+        Self { position: Mutex::new(position), changed: Notify::new() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Position> {

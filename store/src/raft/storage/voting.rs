@@ -1,7 +1,10 @@
-//! Saves this member's vote, and decides when it stays out of elections: after a slow sync, and after a rollback.
+//! Saves this member's vote, and decides when it stays out of elections: after a slow sync, beside a rival, and after a rollback.
 //!
 //! **Slow syncs.** openraft's election timer runs while a vote is written. On a slow disk it has expired before the vote is
 //! sent, and each election would start the next. So elections pause for as long as the other voters need with a similar disk.
+//!
+//! **Rivals.** openraft's election timers differ by at most 450 ms at the default flags. Far members would therefore pass each
+//! other's pre-votes and split the vote, again and again. So of two such rivals, one waits for the other's request for its vote.
 //!
 //! **Rollbacks.** A member that starts from an old copy of its disk lacks entries that it acknowledged, and its vote could
 //! elect a leader that lacks them too. A leader's calls name the last entry that the member acknowledged. Until its log
@@ -31,6 +34,8 @@ pub(crate) struct Voting {
     record: Mutex<Record>,
     pauses: Mutex<usize>,
     is_stopping: AtomicBool,
+    /// When this member last granted a pre-vote to a candidate that goes first.
+    rival_seen: Mutex<Option<Instant>>,
     replica: OnceLock<Weak<Replica>>,
 }
 
@@ -84,8 +89,8 @@ impl Pause {
 impl Voting {
     pub(crate) fn new(log: Log, timing: Timing) -> Result<Arc<Self>, wire::Error> {
         let record = Mutex::new(log.state().vote.map(Record::decode).transpose()?.unwrap_or_default());
-        let (pauses, is_stopping, replica) = Default::default();
-        Ok(Arc::new(Self { log, timing, record, pauses, is_stopping, replica }))
+        let (pauses, is_stopping, rival_seen, replica) = Default::default();
+        Ok(Arc::new(Self { log, timing, record, pauses, is_stopping, rival_seen, replica }))
     }
 
     /// Call before openraft runs.
@@ -146,6 +151,22 @@ impl Voting {
         *pauses = pauses.saturating_add_signed(change);
         if let Some(replica) = self.replica.get().and_then(Weak::upgrade) {
             replica.raft.runtime_config().elect(*pauses == 0 && !self.is_stopping());
+        }
+    }
+
+    /// Records a pre-vote that the member `me` has granted. The longer log goes first, and then the lower id.
+    pub(crate) fn granted_pre_vote(&self, me: u64, request: &VoteRequest) {
+        if request.last_log_id > self.last_log_id() || request.vote.leader_id.voted_for < me {
+            *self.rival_seen.lock().expect("no holder panics") = Some(Instant::now());
+        }
+    }
+
+    /// Holds the response to an own pre-vote for two more round trips, if a rival's was granted during the call or just before it.
+    pub(crate) async fn give_way(&self, call_began: Instant) {
+        let round_trip = call_began.elapsed();
+        let rival_seen = *self.rival_seen.lock().expect("no holder panics");
+        if rival_seen.is_some_and(|at| at + round_trip >= call_began) {
+            sleep(2 * round_trip).await;
         }
     }
 

@@ -149,7 +149,8 @@ async fn is_candidate(leadership: &Leadership, suspicion: Suspicion) -> bool {
     let others = membership.voter_ids().filter(|id| *id != me && *id != suspicion.term.leader);
     let ask = |id| async move { (id, leadership.peers.witness(id, suspicion).await) };
     let mut asking: FuturesUnordered<_> = others.map(ask).collect();
-    let (mut witnesses, mut deadline) = (BTreeMap::from([(me, own)]), Instant::now() + timing.election);
+    let (mut witnesses, mut deadline) =
+        (BTreeMap::from([(me, own)]), Instant::now() + leadership.peers.with_distance(timing.election));
     let mut candidate = None;
     while let Ok(Some((id, witness))) = timeout_at(deadline, asking.next()).await {
         witnesses.extend(witness.map(|witness| (id, witness)));
