@@ -100,7 +100,9 @@ impl RocksEngine {
         let cache = Cache::new_lru_cache(config.block_cache_bytes);
         let families = Family::ALL.map(|f| ColumnFamilyDescriptor::new(f.name(), family_options(f, &cache, config)));
         let is_new = !directory::has_tables(folder).map_err(|e| refused(e.to_string()))?;
-        let mut options = database_options(config);
+        // `drop` decides on the last flush.
+        let options = database_options(config).get_options_from_string("avoid_flush_during_shutdown=true");
+        let mut options = options.map_err(|e| refused(e.to_string()))?;
         options.create_if_missing(is_new);
         options.create_missing_column_families(is_new);
         let db = DB::open_cf_descriptors(&options, folder, families).map_err(|e| {
@@ -171,6 +173,13 @@ impl Drop for RocksEngine {
         // The thread ends when both senders are gone. No snapshot outlives the engine.
         self.wishes = None;
         self.holds = Holds::new(drop);
+        // Without its directory the flush would fail, and RocksDB sleeps for a second after that.
+        if self.folder.is_writable
+            && self.folder.path.try_exists().unwrap_or(true)
+            && let Err(error) = self.flush()
+        {
+            tracing::warn!(%error, "engine: the last flush failed; the next start replays the log");
+        }
         self.db.cancel_all_background_work(true);
         if let Some(compactor) = self.compactor.take()
             && compactor.join().is_err()
@@ -369,6 +378,25 @@ mod tests {
             assert!(before.as_slice() >= row_that_goes, "{before:?}");
         }
         assert_eq!(key_before(&[]), None);
+    }
+
+    #[test]
+    fn closing_flushes_unless_the_directory_is_gone() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = root.path().join("state");
+        let open_and_put = |key: &'static str| {
+            let (engine, mut batch) = (RocksEngine::open(&directory, &Config::default()).unwrap(), Batch::default());
+            batch.put(Family::Meta, key, "value");
+            engine.write(batch).unwrap();
+            engine
+        };
+        drop(open_and_put("first"));
+        let engine = open_and_put("second");
+        assert_eq!(engine.get(Family::Meta, b"first").unwrap().unwrap(), "value");
+        let db = Arc::clone(&engine.db);
+        std::fs::remove_dir_all(&directory).unwrap();
+        drop(engine);
+        assert_eq!(db.property_int_value(properties::BACKGROUND_ERRORS).unwrap(), Some(0));
     }
 
     #[test]
