@@ -222,6 +222,19 @@ impl Applying<'_> {
         Ok((id, replies.into_iter().filter_map(Reply::into_applied).collect()))
     }
 
+    /// Applies an entry for which no client waits here, without reading its ranges and `prev_kv`. Returns the revision after it.
+    pub(crate) fn without_replies(&mut self, term: u64, index: u64, body: Bytes) -> Result<i64, Error> {
+        self.group.set_responds(false);
+        let applied = self.proposals(term, index, body);
+        self.group.set_responds(true);
+        applied.map(|_| self.group.revision())
+    }
+
+    /// Whether the group is to be written before the next entry. An entry is never split: a replay would skip its rest.
+    pub(crate) fn is_full(&mut self) -> bool {
+        self.group.is_full()
+    }
+
     /// Applies one entry's proposals. A batch that is skipped has no replies.
     pub(crate) fn proposals(&mut self, term: u64, index: u64, mut body: Bytes) -> Result<(BatchId, Vec<Reply>), Error> {
         fail::fail_point!("beforeApplyOneEntryNormal");
@@ -346,9 +359,9 @@ impl Applying<'_> {
             }
         }
         let operation = tally::operation(&command);
-        let outcome = self.command(term, command)?;
+        let outcome = self.command(term, &command)?;
         if let Some((attempt, requests)) = attempt.zip(self.requests.as_mut()) {
-            requests.record(attempt, self.group.revision(), Kept::of(&outcome), self.group.batch());
+            requests.record(attempt, self.group.revision(), Kept::of(&command, &outcome), self.group.batch());
         }
         self.tally.took(operation, &outcome, self.watch.lap());
         Ok(Answer::Command(outcome))
@@ -363,41 +376,42 @@ impl Applying<'_> {
             Ok(leases) => leases,
             Err(denial) => return Ok(Some(denial)),
         };
+        let next_denied = |key: &Bytes| access.first_unwritable(key).unwrap_or_else(|_| Some(key.clone()));
         for lease in leases {
-            if let Err(denial) = access.write_keys(&self.group.lease_keys(lease)?) {
+            if let Err(denial) = access.write_keys(self.group.find_lease_key(lease, &next_denied)?.as_slice()) {
                 return Ok(Some(denial));
             }
         }
         Ok(None)
     }
 
-    fn command(&mut self, term: u64, command: Command) -> Result<Result<Outcome, Refusal>, Error> {
-        if let Some(refusal) = self.refuse(&command) {
+    fn command(&mut self, term: u64, command: &Command) -> Result<Result<Outcome, Refusal>, Error> {
+        if let Some(refusal) = self.refuse(command) {
             return Ok(Err(refusal));
         }
         let lessor = &self.tables.lessor;
         let exists = |id: i64| lessor.lock().expect("no holder panics").exists(id);
         Ok(match command {
-            Command::Put(put) => self.group.put(&put, &exists)?.inspect(|_| self.tally.put(&put)).map(Outcome::Put),
+            Command::Put(put) => self.group.put(put, &exists)?.inspect(|_| self.tally.put(put)).map(Outcome::Put),
             Command::DeleteRange(delete) => {
-                let response = self.group.delete_range(&delete)?;
+                let response = self.group.delete_range(delete)?;
                 response.inspect(|_| self.tally.delete()).map(Outcome::DeleteRange)
             }
             Command::Txn(txn) => {
-                let response = self.group.txn(&txn, &exists)?;
-                response.inspect(|response| self.tally.txn(&txn, response)).map(Outcome::Txn)
+                let response = self.group.txn(txn, &exists)?;
+                response.inspect(|response| self.tally.txn(txn, response)).map(Outcome::Txn)
             }
             Command::Compact(compact) => self.group.compact(compact.revision)?.map(|()| Outcome::Compact),
-            Command::LeaseGrant(grant) => self.lease_grant(&grant),
+            Command::LeaseGrant(grant) => self.lease_grant(grant),
             Command::LeaseRevoke(revoke) => self.lease_revoke(revoke.id)?,
             // A leader that was deposed meanwhile may not have seen a renewal: what it found expired does not count.
-            Command::LeaseExpire { term: found_in, .. } if !lease::expiry_counts(found_in, term) => {
+            Command::LeaseExpire { term: found_in, .. } if !lease::expiry_counts(*found_in, term) => {
                 Ok(Outcome::LeaseRevoke)
             }
-            Command::LeaseExpire { id, .. } => self.lease_revoke(id)?,
-            Command::LeaseCheckpoint(checkpoint) => self.lease_checkpoint(&checkpoint),
-            Command::Alarm(alarm) => Ok(Outcome::Alarm(self.alarm(&alarm))),
-            Command::MemberPublish { member, incarnation } => self.member_publish(member, incarnation),
+            Command::LeaseExpire { id, .. } => self.lease_revoke(*id)?,
+            Command::LeaseCheckpoint(checkpoint) => self.lease_checkpoint(checkpoint),
+            Command::Alarm(alarm) => Ok(Outcome::Alarm(self.alarm(alarm))),
+            Command::MemberPublish { member, incarnation } => self.member_publish(member.clone(), *incarnation),
         })
     }
 

@@ -2,6 +2,8 @@
 
 mod applier;
 pub(crate) mod batches;
+#[cfg(test)]
+mod cost_test;
 pub(crate) mod entry;
 pub(crate) mod fence;
 mod log_reader;

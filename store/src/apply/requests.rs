@@ -9,12 +9,13 @@ use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use fairlead_proto::served::etcdserverpb as pb;
+use pb::request_op::Request;
 use pb::response_op::Response;
 use prost::Message;
 use sha2::{Digest, Sha256};
 
 use crate::auth::Identity;
-use crate::command::{Outcome, Refusal};
+use crate::command::{Command, Outcome, Refusal};
 use crate::engine::{self, Batch, Direction, Family, Snapshot};
 use crate::planted::{self, NamedBug};
 
@@ -57,10 +58,10 @@ impl RequestId {
     }
 }
 
-/// What is kept of a Txn's response.
+/// What is kept of a Txn's response. It is the same on every member, so it has nothing that only the responding one has read.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Kept {
-    /// The Txn was refused, or its response is too large.
+    /// The Txn was refused, or it wrote and its response is too large or has something that was read.
     Nothing,
     /// The branch only read, so it can be read again at the same revision.
     Branch { succeeded: bool },
@@ -69,16 +70,30 @@ pub(crate) enum Kept {
 }
 
 impl Kept {
-    pub(super) fn of(outcome: &Result<Outcome, Refusal>) -> Kept {
-        let Ok(Outcome::Txn(response)) = outcome else { return Kept::Nothing };
-        if response.responses.iter().all(|op| matches!(op.response, Some(Response::ResponseRange(_)))) {
+    pub(super) fn of(command: &Command, outcome: &Result<Outcome, Refusal>) -> Kept {
+        let (Command::Txn(txn), Ok(Outcome::Txn(response))) = (command, outcome) else { return Kept::Nothing };
+        if branch(txn, response).iter().all(|op| matches!(op.request, Some(Request::RequestRange(_)))) {
             Kept::Branch { succeeded: response.succeeded }
-        } else if response.encoded_len() <= RESPONSE_BYTES_MAX {
+        } else if !reads(txn, response) && response.encoded_len() <= RESPONSE_BYTES_MAX {
             Kept::Response(response.encode_to_vec().into())
         } else {
             Kept::Nothing
         }
     }
+}
+
+fn branch<'t>(txn: &'t pb::TxnRequest, response: &pb::TxnResponse) -> &'t [pb::RequestOp] {
+    if response.succeeded { &txn.success } else { &txn.failure }
+}
+
+/// Whether an operation on the path that `txn` took is a range, or asks for `prev_kv`.
+fn reads(txn: &pb::TxnRequest, response: &pb::TxnResponse) -> bool {
+    branch(txn, response).iter().zip(&response.responses).any(|(op, answer)| match (&op.request, &answer.response) {
+        (Some(Request::RequestPut(put)), _) => put.prev_kv,
+        (Some(Request::RequestDeleteRange(delete)), _) => delete.prev_kv,
+        (Some(Request::RequestTxn(inner)), Some(Response::ResponseTxn(answer))) => reads(inner, answer),
+        (request, _) => request.is_some(),
+    })
 }
 
 /// Why an attempt has no effect.

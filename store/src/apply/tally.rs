@@ -1,4 +1,4 @@
-//! What apply counts: etcd's operation counters, of everything that this member applies, whoever was asked.
+//! What apply counts: etcd's operation counters, of everything that this member applies, whoever was asked. A range counts where it is read.
 //!
 //! Entries replayed after a crash count again, as in etcd. Source: etcd `server/storage/mvcc/metrics_txn.go`,
 //! `server/lease/metrics.go`, `server/etcdserver/apply/apply.go`.
@@ -124,7 +124,7 @@ impl Tally {
                 }
                 (Some(Request::RequestPut(put)), _) => self.put(put),
                 (Some(Request::RequestDeleteRange(_)), _) => self.delete(),
-                (Some(Request::RequestRange(_)), _) => self.ranges.inc(),
+                (Some(Request::RequestRange(_)), Some(_)) => self.ranges.inc(),
                 _ => {}
             }
             1

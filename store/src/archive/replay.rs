@@ -156,13 +156,23 @@ impl<'a, 'v> Replay<'a, 'v> {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        let Some(&(last, ..)) = self.group.last() else { return Ok(()) };
         self.group_size = (0, 0);
-        let (mut applying, mut times) = (self.applier.begin(), Vec::new());
-        for (id, time, commands) in self.group.drain(..) {
-            let (_, replies) = applying.proposals(id.term, id.index, commands).map_err(failed)?;
-            times.extend(replies.last().map(|reply| (reply.revision, time)));
+        while !self.group.is_empty() {
+            self.write_group()?;
         }
+        Ok(())
+    }
+
+    /// Applies the first of the waiting entries in one batch, as many as it takes.
+    fn write_group(&mut self) -> io::Result<()> {
+        let (mut applying, mut times) = (self.applier.begin(), Vec::new());
+        for (id, time, commands) in &self.group {
+            times.push((applying.without_replies(id.term, id.index, commands.clone()).map_err(failed)?, *time));
+            if applying.is_full() {
+                break;
+            }
+        }
+        let Some((last, ..)) = self.group.drain(..times.len()).next_back() else { return Ok(()) };
         for made in applying.write(last.term, last.index, &mut || false).map_err(failed)? {
             let (time, is_wanted) =
                 times.get(times.partition_point(|it| it.0 < made.revision)).map_or((None, true), |it| it.1);
@@ -250,5 +260,30 @@ mod tests {
             drop(replay);
             assert_eq!(keys, b"abcde"[..5.min(revision as usize - 1)], "to revision {revision}");
         }
+    }
+
+    #[test]
+    fn a_group_that_holds_too_much_ends_and_each_change_keeps_the_time_of_its_entry() {
+        let (metered, mut changes) = (Arc::new(crate::engine::metered::Metered::new()), Vec::new());
+        let mut visit = |change: Change| {
+            changes.push((change.revision, change.time));
+            Ok(())
+        };
+        let engine: Arc<dyn Engine> = metered.clone();
+        let backup = Part { first: 0, end: 1, time: Time(0), revision: 1, kind: Kind::Backup, bytes: 0 };
+        let mut replay = Replay::new(&engine, &backup, Point::Newest, (Time(0), Time(0)), &mut visit).unwrap();
+        for index in 1..=20 {
+            let (value, mut payload) = (vec![0; if index == 1 { 1 << 20 } else { 0 }].into(), BytesMut::new());
+            encode_header(BatchId { member: 1, boot: 1, batch: index }, 1, &mut payload);
+            Command::Put(pb::PutRequest { key: "k".into(), value, ignore_value: index > 1, ..Default::default() })
+                .encode(&mut payload);
+            replay.group.push((LogId { term: 1, index }, (Some(Time(index as _)), true), payload.freeze()));
+        }
+        metered.take_written();
+        replay.flush().unwrap();
+        drop(replay);
+        assert!(metered.take_written().len() >= 3);
+        assert_eq!(meta::applied(&*engine.snapshot()).unwrap(), Some((1, 20)));
+        assert_eq!(changes, (1..=20).map(|index: i64| (index + 1, Some(Time(index as _)))).collect::<Vec<_>>());
     }
 }

@@ -13,6 +13,7 @@ use super::*;
 use crate::apply::{self, Applier, BatchId, Command, Proposal, Tables, encode_header};
 use crate::engine::Engine;
 use crate::engine::mem::MemEngine;
+use crate::engine::metered::Metered;
 use crate::lease::Lessor;
 use crate::metrics::Metrics;
 use crate::mvcc::{self, Mvcc};
@@ -23,14 +24,14 @@ use crate::watch::{self, Hub};
 struct Machine {
     applier: Applier,
     auth: Auth,
-    engine: Arc<MemEngine>,
+    engine: Arc<Metered>,
     mvcc: Mvcc,
     index: u64,
 }
 
 impl Machine {
     fn new() -> Machine {
-        let engine = Arc::new(MemEngine::new());
+        let engine = Arc::new(Metered::new());
         let (mvcc, writer) = Mvcc::open(engine.clone(), mvcc::Config::default()).unwrap();
         let tables = Tables::load(&*engine, Lessor::default()).unwrap();
         let hub = Hub::new(Arc::new(mvcc.clone()), watch::Config::default(), StdRng::seed_from_u64(1));
@@ -146,6 +147,34 @@ async fn a_write_is_decided_at_its_place_in_the_entry() {
     let denied = Some(Error::PermissionDenied);
     assert_eq!(machine.apply(&entry), [None, None, None, denied, denied, None, Some(Error::OldRevision)]);
     assert_eq!(machine.apply(&[Proposal::Stamped(machine.identity("alice"), put("a", 0))]), [denied]);
+}
+
+#[tokio::test]
+async fn the_keys_of_a_lease_are_checked_without_listing_them() {
+    let mut machine = Machine::enabled();
+    let perm = Some(authpb::Permission { perm_type: 2, key: "k".into(), range_end: "l".into() });
+    let grant = Operation::RoleGrantPermission(pb::AuthRoleGrantPermissionRequest { name: "r".into(), perm });
+    machine.apply(&[machine.change("root", grant)]);
+    let [root, alice] = ["root", "alice"].map(|user| machine.identity(user));
+    let by = |user: &Identity, command| Proposal::Stamped(user.clone(), command);
+    let revoke = || Command::LeaseRevoke(pb::LeaseRevokeRequest { id: 1 });
+    let mut fill = vec![by(&root, Command::LeaseGrant(pb::LeaseGrantRequest { id: 1, ttl: 5 }))];
+    let keys = (0..1000).map(|number| format!("k{number}")).chain(["a", "y", "z"].map(String::from));
+    let attach = |key: String| Command::Put(pb::PutRequest { key: key.into(), lease: 1, ..Default::default() });
+    fill.extend(keys.map(|key| by(&root, attach(key))));
+    machine.apply(&fill);
+
+    machine.engine.take_read_bytes();
+    let (denied, stale) = (Some(Error::PermissionDenied), Identity { revision: 1, ..alice.clone() });
+    let refused = [by(&alice, revoke()), by(&alice, put("a", 1)), by(&stale, revoke())];
+    assert_eq!(machine.apply(&refused), [denied, denied, Some(Error::OldRevision)]);
+    let read_bytes = machine.engine.take_read_bytes();
+    assert!(read_bytes < 1000, "{read_bytes}");
+
+    // The group's own changes count: it takes `y` and then `z` from the lease.
+    let entry = [by(&root, put("y", 0)), by(&alice, revoke()), by(&root, put("z", 0)), by(&alice, revoke())];
+    assert_eq!(machine.apply(&entry), [None, denied, None, None]);
+    assert_eq!(machine.mvcc.keys(), 2);
 }
 
 #[tokio::test]

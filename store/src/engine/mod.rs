@@ -14,6 +14,8 @@ pub mod schema;
 
 #[cfg(test)]
 mod conformance_test;
+#[cfg(test)]
+pub(crate) mod metered;
 
 use std::ops::ControlFlow;
 use std::path::Path;

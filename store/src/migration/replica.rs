@@ -136,6 +136,27 @@ pub(super) fn digest(entry: &Entry) -> u32 {
     crc32c::crc32c(&entry.data)
 }
 
+/// Our entry for `entry`, which must follow `last`.
+fn convert(
+    converter: &mut Converter,
+    provenance: &mut Provenance,
+    entry: &Entry,
+    last: Position,
+) -> Result<log::Entry, ReplicaError> {
+    let Entry { index, term, .. } = *entry;
+    let rejected = |reason: &dyn Display| ReplicaError::Entry { index, reason: reason.to_string() };
+    if index.checked_sub(1) != Some(last.index) || term < last.term {
+        let (before, its_term) = (last.index, last.term);
+        return Err(rejected(&format!("entry {index} of term {term} does not follow {before} of term {its_term}")));
+    }
+    let payload = converter.convert(entry).map_err(|error| rejected(&error))?;
+    provenance.digest = Some(digest(entry));
+    if Converter::reconfigures(entry) {
+        provenance.reconfigured = index;
+    }
+    Ok(log::Entry { id: LogId { term, index: last.index }, payload })
+}
+
 fn record(converter: &Converter, provenance: Provenance) -> Result<Vec<u8>, ReplicaError> {
     serde_json::to_vec(&Record { binary: binary(), converter, provenance }).map_err(storage)
 }
@@ -271,50 +292,41 @@ impl Replica {
         if self.has_failed {
             return Err(ReplicaError::Storage("an earlier write has failed".to_owned()));
         }
-        let (mut group, mut bytes, mut last) = (Vec::new(), 0, self.applied);
-        for entry in &entries[entries.iter().take_while(|entry| entry.index <= last.index).count()..] {
-            match self.convert(entry, last) {
-                Ok(converted) => group.push(converted),
-                Err(error) => return self.write(&mut group).and(Err(error)),
+        let mut entries = &entries[entries.iter().take_while(|entry| entry.index <= self.applied.index).count()..];
+        while !entries.is_empty() {
+            entries = &entries[self.apply_group(entries)?..];
+        }
+        Ok(())
+    }
+
+    /// Applies the first of `entries` in one batch, and returns how many. Each is converted only when the batch takes it, because
+    /// the converter is saved with the batch. The members are only in the converter: no request depends on them.
+    fn apply_group(&mut self, entries: &[Entry]) -> Result<usize, ReplicaError> {
+        self.has_failed = true;
+        let (mut applying, mut last, mut bytes, mut taken) = (self.applier.begin(), self.applied, 0, Ok(0));
+        for entry in entries {
+            let converted = match convert(&mut self.converter, &mut self.provenance, entry, last) {
+                Ok(converted) => converted,
+                Err(error) => {
+                    taken = Err(error);
+                    break;
+                }
+            };
+            if let Content::Commands(commands) = content(&converted).map_err(storage)? {
+                applying.without_replies(converted.id.term, converted.id.index, commands).map_err(storage)?;
             }
             (last, bytes) = (Position { index: entry.index, term: entry.term }, bytes + entry.data.len() + 64);
-            if bytes >= GROUP_BYTES {
-                self.write(&mut group)?;
-                bytes = 0;
+            taken = taken.map(|count| count + 1);
+            if bytes >= GROUP_BYTES || applying.is_full() {
+                break;
             }
         }
-        self.write(&mut group)
-    }
-
-    fn convert(&mut self, entry: &Entry, last: Position) -> Result<log::Entry, ReplicaError> {
-        let Entry { index, term, .. } = *entry;
-        let rejected = |reason: &dyn Display| ReplicaError::Entry { index, reason: reason.to_string() };
-        if index.checked_sub(1) != Some(last.index) || term < last.term {
-            let (before, its_term) = (last.index, last.term);
-            return Err(rejected(&format!("entry {index} of term {term} does not follow {before} of term {its_term}")));
+        if last.index > self.applied.index {
+            applying.members().1.put(Family::Meta, RECORD, record(&self.converter, self.provenance)?);
+            applying.write(last.term, last.index - 1, &mut || false).map_err(storage)?;
         }
-        let payload = self.converter.convert(entry).map_err(|error| rejected(&error))?;
-        self.provenance.digest = Some(digest(entry));
-        if Converter::reconfigures(entry) {
-            self.provenance.reconfigured = index;
-        }
-        Ok(log::Entry { id: LogId { term, index: last.index }, payload })
-    }
-
-    /// The members are only in the converter: no request depends on them.
-    fn write(&mut self, group: &mut Vec<log::Entry>) -> Result<(), ReplicaError> {
-        let Some(last) = group.last().map(|entry| entry.id) else { return Ok(()) };
-        self.has_failed = true;
-        let mut applying = self.applier.begin();
-        for entry in group.drain(..) {
-            if let Content::Commands(commands) = content(&entry).map_err(storage)? {
-                applying.proposals(entry.id.term, entry.id.index, commands).map_err(storage)?;
-            }
-        }
-        applying.members().1.put(Family::Meta, RECORD, record(&self.converter, self.provenance)?);
-        applying.write(last.term, last.index, &mut || false).map_err(storage)?;
-        (self.applied, self.has_failed) = (Position { index: last.index + 1, term: last.term }, false);
-        Ok(())
+        (self.applied, self.has_failed) = (last, false);
+        taken
     }
 
     /// Frees the rows that etcd's compactions have made unreadable, for about `time`. Returns whether some are left. No read
@@ -456,5 +468,42 @@ impl Replica {
     #[must_use]
     pub fn disk_bytes(&self) -> u64 {
         self.engine.disk_bytes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::Op;
+    use crate::engine::metered::Metered;
+
+    #[test]
+    fn a_group_that_holds_too_much_is_saved_with_the_record_of_its_own_last_entry() {
+        let (engine, mut batch) = (Arc::new(Metered::new()), Batch::default());
+        batch.put(Family::Meta, RECORD, record(&Converter::default(), Provenance::default()).unwrap());
+        engine.write(batch).unwrap();
+        let mut replica = Replica::in_engine(engine.clone()).unwrap();
+        let entries = (1..=20).map(|index| {
+            let (value, mut data) = (vec![0; if index == 1 { 1 << 20 } else { 0 }].into(), Vec::new());
+            let put = pb::PutRequest { key: "k".into(), value, ignore_value: index > 1, ..Default::default() };
+            prost::encoding::uint64::encode(1, &index, &mut data);
+            prost::encoding::message::encode(4, &put, &mut data);
+            Entry { kind: fairlead_etcdfile::raftpb::ENTRY_NORMAL, term: 1, index, data: data.into() }
+        });
+        let entries: Vec<_> = entries.collect();
+        engine.take_written();
+        replica.apply(&entries).unwrap();
+        assert_eq!((replica.applied().index, replica.revision()), (20, 21));
+
+        let (saved, mut last) = (Metered::new(), 0);
+        for batch in engine.take_written() {
+            let ops = batch.ops.into_iter().filter(|op| matches!(op, Op::Put(Family::Meta, ..))).collect();
+            saved.write(Batch { ops }).unwrap();
+            let index = meta::applied(&*saved.snapshot()).unwrap().unwrap().1 as usize;
+            let json = saved.get(Family::Meta, RECORD).unwrap().unwrap();
+            let found: Record<Converter> = serde_json::from_slice(&json).unwrap();
+            assert_eq!(found.provenance.digest, Some(digest(&entries[index])));
+            assert!(index - std::mem::replace(&mut last, index) <= 8, "the group up to {index}");
+        }
     }
 }

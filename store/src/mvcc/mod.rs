@@ -16,6 +16,7 @@ mod change;
 mod compact;
 mod compacted_hash;
 mod consistency;
+mod cost;
 mod count;
 mod crc;
 mod deferred;

@@ -19,6 +19,7 @@ use fairlead_proto::served::etcdserverpb as pb;
 use fairlead_proto::served::etcdserverpb::request_op::Request;
 use fairlead_proto::served::etcdserverpb::response_op::Response;
 
+use super::cost::Held;
 use super::error::Error;
 use super::fence::{Fenced, count_change};
 use super::header_cache::HeaderCache;
@@ -87,6 +88,9 @@ pub(crate) struct Changes {
     pub accounts: Vec<(i64, i64)>,
     /// Changes of the revision that is being made.
     pub open: Vec<Event>,
+    /// See [`Group::set_responds`].
+    pub omits_reads: bool,
+    pub held: Held,
 }
 
 /// Commands applied together.
@@ -344,8 +348,11 @@ impl<'w> Group<'w> {
         let mut responses = Vec::new();
         for op in txn::branch(r, succeeded) {
             let response = match &op.request {
+                Some(Request::RequestRange(_)) if self.group.omits_reads => None,
                 Some(Request::RequestRange(range)) => {
-                    Some(Response::ResponseRange(txn::answer_range(&self.overlaid(), range)?))
+                    let response = txn::answer_range(&self.overlaid(), range)?;
+                    self.group.held.add_records(&response.kvs);
+                    Some(Response::ResponseRange(response))
                 }
                 Some(Request::RequestPut(put)) => {
                     let mut response = self.put_one(put)?.unwrap_or_default();
@@ -369,7 +376,8 @@ impl<'w> Group<'w> {
     }
 
     fn put_one(&mut self, r: &pb::PutRequest) -> Answer<pb::PutResponse> {
-        let reads = r.prev_kv || r.ignore_value || r.ignore_lease;
+        let with_kv = r.prev_kv && !self.group.omits_reads;
+        let reads = with_kv || r.ignore_value || r.ignore_lease;
         let prior = self.prior(&r.key, reads)?;
         let before = prior.kv().cloned();
         let (mut value, mut lease) = (&r.value[..], r.lease);
@@ -380,18 +388,20 @@ impl<'w> Group<'w> {
             lease = if r.ignore_lease { read.lease } else { lease };
         }
         self.write_put(&r.key, value, lease, prior);
-        let prev_kv = before.filter(|_| r.prev_kv).map(encoded::KeyValue);
+        let prev_kv = before.filter(|_| with_kv).map(encoded::KeyValue);
+        self.group.held.add_records(prev_kv.as_slice());
         Ok(Ok(pb::PutResponse { header: None, prev_kv }))
     }
 
     fn delete_keys(&mut self, r: &pb::DeleteRangeRequest) -> Result<pb::DeleteRangeResponse, Error> {
-        let keys = KeyRange::new(&r.key, &r.range_end);
+        let (keys, with_kv) = (KeyRange::new(&r.key, &r.range_end), r.prev_kv && !self.group.omits_reads);
         let removed = match &keys {
-            KeyRange::One(key) => self.delete_one(key, r.prev_kv)?.into_iter().collect(),
-            KeyRange::Span(..) => self.delete_span(&keys, r.prev_kv)?,
+            KeyRange::One(key) => self.delete_one(key, with_kv)?.into_iter().collect(),
+            KeyRange::Span(..) => self.delete_span(&keys, with_kv)?,
         };
         let deleted = i64::try_from(removed.len()).unwrap_or(i64::MAX);
-        let prev_kvs = removed.into_iter().flatten().map(encoded::KeyValue).collect();
+        let prev_kvs: Vec<_> = removed.into_iter().flatten().map(encoded::KeyValue).collect();
+        self.group.held.add_records(&prev_kvs);
         Ok(pb::DeleteRangeResponse { header: None, deleted, prev_kvs })
     }
 

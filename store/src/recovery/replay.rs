@@ -41,7 +41,7 @@ pub(super) fn apply(base: &Base, entries: &[&Entry], how: Salvage) -> io::Result
         let (LogId { term, index }, mut applying) = (entry.id, applier.begin());
         match content {
             Content::Blank => {}
-            Content::Commands(commands) => drop(applying.proposals(term, index, commands).map_err(failed)?),
+            Content::Commands(commands) => _ = applying.without_replies(term, index, commands).map_err(failed)?,
             Content::Membership(seats, record) => {
                 applying.membership(record);
                 let (members, batch) = applying.members();

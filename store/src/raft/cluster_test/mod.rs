@@ -3,6 +3,7 @@
 mod apply;
 mod batches;
 mod checks;
+mod costs;
 mod distance;
 mod hand_over;
 mod harness;

@@ -20,6 +20,12 @@ struct Batch {
     resolved: oneshot::Sender<()>,
 }
 
+impl Batch {
+    fn is_awaited(&self) -> bool {
+        self.waiters.iter().any(|waiter| !waiter.is_closed())
+    }
+}
+
 /// The batches of this boot that are not applied yet. Bounded by the proposer, which bounds what is in flight, and by
 /// [`Answers::sweep`], which drops those that nobody waits for any more.
 pub(crate) struct Answers {
@@ -49,14 +55,14 @@ impl Answers {
         applied
     }
 
-    /// Notes that a batch is being applied since `begun`, if it is one of ours.
-    pub(crate) fn applying(&self, id: &BatchId, begun: Instant) {
-        if id.member == self.member && id.boot == self.boot {
-            let batches = self.batches.lock().expect("no holder panics");
-            if let Some(batch) = batches.get(&id.batch) {
-                batch.progress.applying(begun);
-            }
+    /// Notes that a batch is being applied since `begun`, if it is one of ours. Returns whether a client of this process waits
+    /// for it. If none does, none ever will.
+    pub(crate) fn applying(&self, id: &BatchId, begun: Instant) -> bool {
+        if id.member != self.member || id.boot != self.boot {
+            return false;
         }
+        let batches = self.batches.lock().expect("no holder panics");
+        batches.get(&id.batch).inspect(|batch| batch.progress.applying(begun)).is_some_and(Batch::is_awaited)
     }
 
     /// Hands out the answers of an applied batch, if it is one of ours. One that was skipped has none: its outcome is unknown.
@@ -94,7 +100,7 @@ impl Answers {
     /// Whether a client still waits for a batch.
     pub(crate) fn is_awaited(&self, batch: u64) -> bool {
         let batches = self.batches.lock().expect("no holder panics");
-        batches.get(&batch).is_some_and(|batch| batch.waiters.iter().any(|waiter| !waiter.is_closed()))
+        batches.get(&batch).is_some_and(Batch::is_awaited)
     }
 
     /// Waits until a snapshot has brought the entry at `index`.
@@ -114,7 +120,7 @@ impl Answers {
     /// Drops batches whose outcome nobody waits for any more.
     pub(crate) fn sweep(&self) {
         let mut batches = self.batches.lock().expect("no holder panics");
-        batches.retain(|_, batch| batch.waiters.iter().any(|waiter| !waiter.is_closed()));
+        batches.retain(|_, batch| batch.is_awaited());
     }
 }
 
@@ -132,6 +138,8 @@ mod tests {
         let answers = Answers::new(1, 7);
         let (waiter, answer) = oneshot::channel();
         let resolved = answers.expect(3, vec![waiter], Arc::default());
+        let is_awaited = |member, boot, batch| answers.applying(&BatchId { member, boot, batch }, Instant::now());
+        assert!(is_awaited(1, 7, 3) && !is_awaited(1, 6, 3) && !is_awaited(2, 7, 3) && !is_awaited(1, 7, 4));
         answers.complete(BatchId { member: 1, boot: 6, batch: 3 }, vec![applied()]);
         answers.complete(BatchId { member: 2, boot: 7, batch: 3 }, vec![applied()]);
         answers.complete(answers.id(3), vec![applied()]);

@@ -3,10 +3,12 @@
 //! Whatever touches the engine runs on a blocking thread, since a write stall, a cold read or a large delete must not delay
 //! heartbeats and reads. Clients and watchers are woken from the runtime, where a wake-up costs no system call.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
@@ -19,7 +21,7 @@ use super::lineage;
 use super::lineage::Lineage;
 use super::snapshot::{Builder, SnapshotData};
 use super::state_dir::StateDir;
-use crate::apply::{self, Applier};
+use crate::apply::{self, Applier, Applying};
 use crate::engine::{Engine, Family};
 use crate::metrics::Metrics;
 use crate::raft::base::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig, log_id, term_of};
@@ -27,9 +29,11 @@ use crate::raft::base::wire;
 use crate::watch::{Hub, INLINE_EVENTS_MAX, RevisionEvents};
 use crate::{member, meta, simulated};
 
+type Entries = VecDeque<EntryResponder<TypeConfig>>;
+type Responder = openraft::storage::ApplyResponder<TypeConfig>;
 type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotData>;
 
-/// Bytes of entries applied in one engine batch: bounds the batch's memory and the time between two answers.
+/// Bytes of entries applied in one engine batch: bounds the time between two answers. [`Applying::is_full`] bounds the memory.
 const APPLY_GROUP_BYTES_MAX: usize = 1 << 20;
 
 /// Between two tries to write a group while the disk is full.
@@ -54,35 +58,37 @@ pub(crate) struct StateMachine {
 struct GroupWriter {
     applier: Applier,
     answers: Arc<Answers>,
+    lineage: Arc<lineage::Shared>,
     shutdown: CancellationToken,
 }
 
 /// What a group has done to the state.
 struct Written {
+    last: LogId,
+    /// The entries that are left for the next group.
+    rest: Entries,
+    responders: Vec<Responder>,
     answers: Vec<(apply::BatchId, Vec<apply::Reply>)>,
     events: Vec<RevisionEvents>,
     membership: Option<StoredMembership>,
 }
 
 impl GroupWriter {
-    /// Applies entries up to `last` in one batch. While the disk is full, waits for space or for shutdown.
-    fn write(
-        &mut self,
-        entries: Vec<Entry>,
-        last: LogId,
-        lineage: Option<Lineage>,
-        begun: Instant,
-    ) -> Result<Written, apply::Error> {
+    /// Applies the first of `entries` in one batch, as many as it takes. While the disk is full, waits for space or for shutdown.
+    fn write(&mut self, mut entries: Entries, begun: Instant) -> io::Result<Written> {
         fail::fail_point!("beforeApplyGroup");
         let mut applying = self.applier.begin();
-        let (mut answers, mut changed) = (Vec::with_capacity(entries.len()), None);
-        for entry in entries {
+        let (mut answers, mut responders) = (Vec::with_capacity(entries.len()), Vec::new());
+        let (mut last, mut changed, mut lineage) = (None, None, None);
+        while let Some((entry, responder)) = entries.pop_front() {
+            extend_lineage(&self.lineage, &entry, &mut lineage)?;
+            last = Some(entry.log_id);
+            responders.extend(responder);
             match entry.payload {
                 EntryPayload::Blank => {}
                 EntryPayload::Normal(Payload(batch)) => {
-                    let applied = applying.proposals(term_of(&entry.log_id), entry.log_id.index(), batch)?;
-                    self.answers.applying(&applied.0, begun);
-                    answers.push(applied);
+                    let applied = apply_batch(&mut applying, &self.answers, entry.log_id, batch, begun);
+                    answers.push(applied.map_err(fatal)?);
                 }
                 EntryPayload::Membership(membership) => {
                     fail::fail_point!("beforeApplyOneConfChange");
@@ -93,7 +99,11 @@ impl GroupWriter {
                     member::membership_applied(id, seats, members, batch);
                 }
             }
+            if applying.is_full() {
+                break;
+            }
         }
+        let last = last.expect("a group has an entry");
         if let Some(lineage) = lineage {
             applying.members().1.put(Family::Meta, meta::LINEAGE, lineage.encode());
         }
@@ -108,12 +118,46 @@ impl GroupWriter {
             }
             std::thread::sleep(NO_SPACE_RETRY);
             true
-        })?;
+        });
+        let events = events.map_err(fatal)?;
         if waited {
             tracing::info!(target: "apply", index = last.index(), "the disk has free space again: apply continues");
         }
-        Ok(Written { answers, events, membership: changed })
+        Ok(Written { last, rest: entries, responders, answers, events, membership: changed })
     }
+}
+
+/// Applies a batch of commands. It has replies only if a client of this process waits for them.
+fn apply_batch(
+    applying: &mut Applying<'_>,
+    answers: &Answers,
+    id: LogId,
+    batch: Bytes,
+    begun: Instant,
+) -> Result<(apply::BatchId, Vec<apply::Reply>), apply::Error> {
+    let (term, index) = (term_of(&id), id.index());
+    match apply::decode_header(&mut batch.clone()) {
+        Ok((id, _)) if answers.applying(&id, begun) => applying.proposals(term, index, batch),
+        Ok((id, _)) => applying.without_replies(term, index, batch).map(|_| (id, Vec::new())),
+        Err(source) => Err(apply::Error::Command { term, index, source }),
+    }
+}
+
+/// Records the next entry of a group. `changed` is the lineage if the group has changed it. Fails if the entry is not the
+/// leader's although its id is.
+fn extend_lineage(lineage: &lineage::Shared, entry: &Entry, changed: &mut Option<Lineage>) -> io::Result<()> {
+    let mut known = lineage.lock();
+    let previous = known.applied.replace(entry.log_id);
+    if known.own.apply(previous, entry) {
+        *changed = Some(known.own.clone());
+    }
+    if changed.is_some()
+        && let Some(term) = known.own.conflict(known.applied, &known.leader)
+    {
+        let cause = super::divergence::cause(term);
+        return Err(io::Error::other(format!("the log differs from the leader's: {cause}; see docs/recovery.md")));
+    }
+    Ok(())
 }
 
 impl StateMachine {
@@ -129,10 +173,10 @@ impl StateMachine {
         let built = last_applied.map(|id| SnapshotMeta { last_log_id: Some(id), last_membership: membership.clone() });
         let built = Arc::new(Mutex::new(built));
         let hub = applier.hub().clone();
-        let writer = GroupWriter { applier, answers: Arc::clone(&answers), shutdown: CancellationToken::new() };
-        let writer = Arc::new(Mutex::new(writer));
-        let lineage = Arc::default();
+        let (lineage, shutdown) = (Arc::default(), CancellationToken::new());
         load_lineage(&state, &lineage)?;
+        let writer = GroupWriter { applier, answers: Arc::clone(&answers), lineage: Arc::clone(&lineage), shutdown };
+        let writer = Arc::new(Mutex::new(writer));
         let machine = Self { writer, hub, state, answers, applied, last_applied, membership, lineage, built, metrics };
         Ok((machine, follow))
     }
@@ -147,20 +191,6 @@ impl StateMachine {
         Arc::clone(&self.lineage)
     }
 
-    /// Returns the lineage if these entries change it. Fails if they are not the leader's although their ids are.
-    fn extend_lineage(&self, entries: &[Entry]) -> io::Result<Option<Lineage>> {
-        let (mut known, mut has_changed) = (self.lineage.lock(), false);
-        for entry in entries {
-            let previous = known.applied.replace(entry.log_id);
-            has_changed |= known.own.apply(previous, entry);
-        }
-        if has_changed && let Some(term) = known.own.conflict(known.applied, &known.leader) {
-            let cause = super::divergence::cause(term);
-            return Err(io::Error::other(format!("the log differs from the leader's: {cause}; see docs/recovery.md")));
-        }
-        Ok(has_changed.then(|| known.own.clone()))
-    }
-
     /// Runs `work` on a blocking thread.
     async fn with_writer<T: Send + 'static>(
         &self,
@@ -172,14 +202,18 @@ impl StateMachine {
         done.await.map_err(io::Error::other)?
     }
 
-    /// Applies a group in one batch, then answers.
-    async fn apply_group(&mut self, group: &mut Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
-        let Some((last, _)) = group.last() else { return Ok(()) };
-        let (last, begun) = (last.log_id, Instant::now());
-        let (entries, responders): (Vec<_>, Vec<_>) = group.drain(..).unzip();
-        let lineage = self.extend_lineage(&entries)?;
-        let Written { answers, events, membership } =
-            self.with_writer(move |writer| writer.write(entries, last, lineage, begun).map_err(fatal)).await?;
+    async fn apply_all(&mut self, mut entries: Entries) -> io::Result<()> {
+        while !entries.is_empty() {
+            entries = self.apply_group(entries).await?;
+        }
+        Ok(())
+    }
+
+    /// Applies the first of `entries` in one batch, then answers. Returns the others.
+    async fn apply_group(&mut self, entries: Entries) -> io::Result<Entries> {
+        let begun = Instant::now();
+        let Written { last, rest, responders, answers, events, membership } =
+            self.with_writer(move |writer| writer.write(entries, begun)).await?;
         if events.iter().map(|revision| revision.events.len()).sum::<usize>() > INLINE_EVENTS_MAX {
             let hub = self.hub.clone();
             simulated::blocking(move || hub.publish(events)).await.map_err(io::Error::other)?;
@@ -196,10 +230,10 @@ impl StateMachine {
             self.answers.complete(id, answers);
         }
         self.answers.reached(term_of(&last));
-        for responder in responders.into_iter().flatten() {
+        for responder in responders {
             responder.send(());
         }
-        Ok(())
+        Ok(rest)
     }
 
     fn meta(&self) -> SnapshotMeta {
@@ -250,16 +284,16 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
-        let (mut group, mut bytes) = (Vec::new(), 0);
+        let (mut group, mut bytes) = (Entries::new(), 0);
         while let Some(next) = entries.try_next().await? {
             bytes += bytes_of(&next.0);
-            group.push(next);
+            group.push_back(next);
             if bytes >= APPLY_GROUP_BYTES_MAX {
-                self.apply_group(&mut group).await?;
+                self.apply_all(std::mem::take(&mut group)).await?;
                 bytes = 0;
             }
         }
-        self.apply_group(&mut group).await
+        self.apply_all(group).await
     }
 
     async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<Builder> {
