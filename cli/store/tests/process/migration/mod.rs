@@ -14,6 +14,7 @@ mod served;
 mod snapshots;
 mod timelines;
 mod trial;
+mod upgrade;
 
 crate::flags::scenarios! {
     archive::backups_only => "archive-to archive-interval archive-retention";
