@@ -33,6 +33,7 @@ struct Shared {
     low: watch::Sender<bool>,
     /// Somebody waits for space now, whatever the device says.
     starving: AtomicBool,
+    is_tight: AtomicBool,
     ballast: OnceLock<PathBuf>,
 }
 
@@ -57,6 +58,7 @@ impl Reserve {
                 bytes,
                 low: watch::Sender::new(false),
                 starving: AtomicBool::new(false),
+                is_tight: AtomicBool::new(false),
                 ballast: OnceLock::new(),
             }),
         }
@@ -72,6 +74,11 @@ impl Reserve {
     #[must_use]
     pub fn low(&self) -> bool {
         *self.shared.low.borrow()
+    }
+
+    /// Whether less than twice the reserve was free when the device was last asked: space that can be given back should be.
+    pub(crate) fn is_tight(&self) -> bool {
+        self.low() || self.shared.is_tight.load(Ordering::Relaxed)
     }
 
     /// A write waits for space (`true`), or goes on: the log knows before the device is asked again.
@@ -122,6 +129,8 @@ impl Reserve {
 
     /// Takes the free bytes and the size of each device.
     fn judge_all(&self, devices: &[(u64, u64)]) -> (bool, bool) {
+        let is_tight = |&(free, size): &(u64, u64)| free < 2 * self.shared.bytes.min(size / RESERVE_DEVICE_PART_MAX);
+        self.shared.is_tight.store(devices.iter().any(is_tight), Ordering::Relaxed);
         let was_low = self.low();
         let is_low = |&(free, size): &(u64, u64)| {
             let reserve = self.shared.bytes.min(size / RESERVE_DEVICE_PART_MAX);
@@ -171,6 +180,13 @@ mod tests {
         assert_eq!(judged, [false, false, true, true, true, false]);
         assert!(!reserve.judge(51, 1_000).0, "a small device keeps a twentieth");
         assert!(reserve.judge(49, 1_000).1, "news");
+    }
+
+    #[test]
+    fn space_is_tight_before_it_is_low() {
+        let reserve = Reserve::new(Path::new("/"), 100);
+        let judged = [200, 199, 99, 200].map(|free| (reserve.judge(free, 10_000).0, reserve.is_tight()));
+        assert_eq!(judged, [(false, false), (false, true), (true, true), (false, false)]);
     }
 
     #[test]

@@ -98,6 +98,8 @@ pub enum NamedBug {
     CopyContinuesTimeline,
     /// version-not-counted: a put of an existing key leaves its version as it was.
     VersionNotCounted,
+    /// appends-at-peers-pace: the transport polls openraft's request stream, and stops when the follower stops reading.
+    AppendsAtPeersPace,
 }
 
 impl NamedBug {
@@ -132,6 +134,7 @@ impl NamedBug {
         ("time-orders-files", NamedBug::TimeOrdersFiles),
         ("copy-continues-timeline", NamedBug::CopyContinuesTimeline),
         ("version-not-counted", NamedBug::VersionNotCounted),
+        ("appends-at-peers-pace", NamedBug::AppendsAtPeersPace),
     ];
 }
 

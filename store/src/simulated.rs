@@ -86,6 +86,13 @@ pub(crate) async fn sync_delay() {
     }
 }
 
+/// In a simulation, lets the caller see a read of the log's files as pending once, as it would with another thread.
+pub(crate) async fn read_delay() {
+    if here() {
+        tokio::task::yield_now().await;
+    }
+}
+
 /// From now on, the members on this thread get random answers when they check whether their leader's process is gone.
 pub fn let_detector_lie() {
     DETECTOR_LIES.set(true);

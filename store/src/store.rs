@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::apply::Tables;
 use crate::auth::Auth;
-use crate::config::{ClientPolicy, ClusterState, Config, Url};
+use crate::config::{ClientPolicy, ClusterState, Config};
 use crate::data_dir::{self, DataDir};
 use crate::disk::{self, RESERVE_BYTES_DEFAULT, Reserve};
 use crate::engine::open::rocks_engine;
@@ -199,9 +199,8 @@ impl Store {
             metrics: metrics.clone(),
         };
         let membership = membership(&config, &dir);
-        let dial_with = |channel| dial(&config, &options, &network, channel);
-        let outside = raft::Outside { dial: dial_with(net::Connector::channel)?, boot: rng.random(), end };
-        let outside = (outside, dial_with(net::Connector::snapshot_channel)?);
+        let dials = dials(&config, &options, &network)?;
+        let outside = (raft::Outside { dial: dials.unary(), boot: rng.random(), end }, dials);
         let rooms = (rooms, auth.clone(), reserve.clone());
         let running = raft::start_with(&config, &membership, opened, rooms, outside, stop.clone()).await?;
         let preparer = Arc::new(Preparer::new(&config, membership.incarnation));
@@ -318,7 +317,7 @@ async fn join(config: &Config, options: &Options, network: &Network) -> Result<O
         return Ok(None);
     }
     config.validate_bootstrap().map_err(data_dir::Error::from)?;
-    let joined = raft::join(config, &dial(config, options, network, net::Connector::channel)?).await;
+    let joined = raft::join(config, &dials(config, options, network)?.unary()).await;
     joined.map_err(|reason| Error::Task { what: "joining the cluster", reason })
 }
 
@@ -332,22 +331,17 @@ fn finished(task: Result<Result<(), Error>, tokio::task::JoinError>) -> Result<(
 }
 
 /// How other members are called.
-fn dial(config: &Config, options: &Options, network: &Network, channel: net::OpenChannel) -> Result<raft::Dial, Error> {
+fn dials(config: &Config, options: &Options, network: &Network) -> Result<raft::Dials, Error> {
     if let Network::InProcess(fabric) = network {
         let fabric = Arc::clone(fabric);
-        return Ok(Arc::new(move |url| raft::Way::InProcess(fabric.way(url))));
+        let dial: raft::Dial = Arc::new(move |url| raft::Way::InProcess(fabric.way(url)));
+        return Ok(raft::Dials::of(&dial));
     }
     let connector = net::Connector::new(&config.peer_tls, &config.listen_peer_urls)?;
     let connector = connector.with_server_name(options.cluster.peer_server_name.clone());
     let advertised = options.cluster.set_member_local_addr.then_some(&config.initial_advertise_peer_urls[..]);
     let connector = connector.with_source(advertised.and_then(net::source_address));
-    Ok(Arc::new(move |url| {
-        raft::Way::Connection(match Url::parse(url) {
-            Ok(url) => channel(&connector, &url),
-            // Every URL in the membership was checked before it got there; one that is none is never reached.
-            Err(_) => channel(&connector, &Url::localhost(0)),
-        })
-    }))
+    Ok(raft::Dials::over(&connector))
 }
 
 async fn open_log(

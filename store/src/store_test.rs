@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::*;
+use crate::config::Url;
 
 /// Its first clients were refused as a learner's are, which no client tries again.
 #[tokio::test]

@@ -80,11 +80,13 @@ impl Drop for Half {
 /// Sends a body until it ends or the call is over.
 async fn send_body(half: Arc<Half>, body: Body, as_what: fn(Piece) -> What, over: CancellationToken) {
     let sending = async {
-        let mut body = pin!(body);
+        let (mut body, mut sent) = (pin!(body), 0);
         while let Some(frame) = std::future::poll_fn(|cx| body.as_mut().poll_frame(cx)).await {
             match frame {
                 Ok(frame) => {
-                    half.network.pace(half.from.host, half.call, frame.data_ref().map_or(0, Bytes::len)).await;
+                    let bytes = frame.data_ref().map_or(0, Bytes::len);
+                    half.network.pace(half.from.host, half.call, sent, bytes).await;
+                    sent += bytes;
                     half.post(as_what(Piece::Frame(frame)));
                 }
                 Err(_) => return half.post(What::Reset),

@@ -7,7 +7,7 @@
 //! A parcel is a piece of a call: its head, a frame of its body, its end. Promises: the pieces of one call come in order, none
 //! is lost while the hosts live; of different calls they overtake each other, by the seed. A host that is killed resets its
 //! calls; one that loses power says nothing, until it is back and answers what still comes with a reset.
-//! Does not: bound what is under way (a receiver's window), drop or repeat parcels, know HTTP/2.
+//! Does not: bound what is under way (unless a server stops reading), drop or repeat parcels, know HTTP/2.
 
 mod shaping;
 

@@ -5,6 +5,7 @@
 
 mod failover_test;
 mod incident_test;
+mod peer_test;
 mod pipeline_test;
 mod request_id_test;
 mod stop_test;

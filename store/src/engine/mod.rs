@@ -281,6 +281,14 @@ pub trait Engine: Send + Sync + 'static {
     /// [`Error::NoSpace`] or [`Error::Io`].
     fn checkpoint(&self, folder: &Path) -> Result<(), Error>;
 
+    /// Like [`Engine::checkpoint`], but may leave out what was written since the last flush, and so need not flush.
+    ///
+    /// # Errors
+    /// [`Error::NoSpace`] or [`Error::Io`].
+    fn checkpoint_durable(&self, folder: &Path) -> Result<(), Error> {
+        self.checkpoint(folder)
+    }
+
     /// Whether [`Engine::checkpoint`] writes RocksDB's files, and the engine can be opened on another member's.
     fn has_files(&self) -> bool {
         false

@@ -289,9 +289,13 @@ impl Engine for RocksEngine {
 
     fn checkpoint(&self, folder: &Path) -> Result<(), Error> {
         self.flush()?;
-        // 0: flush again whatever came since. Any other bound counts bytes of RocksDB's own log, and there is none.
+        self.checkpoint_durable(folder)
+    }
+
+    fn checkpoint_durable(&self, folder: &Path) -> Result<(), Error> {
+        // The highest bound for RocksDB's own log means that it never flushes.
         Checkpoint::new(&self.db)
-            .and_then(|checkpoint| checkpoint.create_checkpoint_with_log_size(folder, 0))
+            .and_then(|checkpoint| checkpoint.create_checkpoint_with_log_size(folder, u64::MAX))
             .map_err(|e| error("checkpoint", e))
     }
 

@@ -13,6 +13,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use fairlead_http::{client, grpc};
+use futures::TryFutureExt as _;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use tokio::net::{TcpStream, UnixStream};
@@ -22,7 +23,7 @@ use tower::Service;
 use crate::config::{Tls, Url};
 
 use super::connection::Stream;
-use super::{Error, handshake_error, source, tls};
+use super::{Error, Hangup, handshake_error, source, tls};
 
 /// Name resolution, TCP and TLS together may take this long.
 const CONNECT_SECONDS_MAX: u64 = 5;
@@ -41,9 +42,6 @@ const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 
 /// Minimum time between two log lines about failed TLS handshakes with one URL.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
-
-/// [`Connector::channel`] or [`Connector::snapshot_channel`].
-pub(crate) type OpenChannel = fn(&Connector, &Url) -> Channel;
 
 /// Dials members. Cheap to clone.
 #[derive(Clone)]
@@ -112,17 +110,27 @@ impl Connector {
     /// A channel that dials when it is first used.
     #[must_use]
     pub fn channel(&self, url: &Url) -> Channel {
+        self.stream_channel(url).0
+    }
+
+    /// Like [`Connector::channel`], with what closes its connection.
+    pub(crate) fn stream_channel(&self, url: &Url) -> (Channel, Hangup) {
         self.lazy(url, &self.endpoint(url))
     }
 
     /// A channel for snapshots. Its pings queue behind all the data that a slow path has buffered.
-    pub(crate) fn snapshot_channel(&self, url: &Url) -> Channel {
+    pub(crate) fn snapshot_channel(&self, url: &Url) -> (Channel, Hangup) {
         self.lazy(url, &self.endpoint(url).keep_alive_timeout(SNAPSHOT_PING_TIMEOUT))
     }
 
-    fn lazy(&self, url: &Url, endpoint: &Endpoint) -> Channel {
-        let dial = self.dial(url);
-        grpc::connect_lazy_with(endpoint, client::Connector::new(move |_| dial.clone().connect()))
+    fn lazy(&self, url: &Url, endpoint: &Endpoint) -> (Channel, Hangup) {
+        let (dial, hangup) = (self.dial(url), Hangup::default());
+        let attached = hangup.clone();
+        let connector = client::Connector::new(move |_| {
+            let hangup = attached.clone();
+            dial.clone().connect().map_ok(move |stream| hangup.attach(stream))
+        });
+        (grpc::connect_lazy_with(endpoint, connector), hangup)
     }
 }
 

@@ -17,6 +17,7 @@ pub(crate) mod fabric;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzz;
 mod handshake_error;
+mod hangup;
 mod held;
 mod host_whitelist;
 mod listener;
@@ -31,12 +32,12 @@ mod source;
 pub mod tls;
 
 pub use connection::{Connection, Io, Remote, Stream};
-pub(crate) use connector::OpenChannel;
 pub use connector::{Connector, Dial};
 pub use error::Error;
 pub(crate) use fabric::served;
 pub use fabric::{Fabric, Network, Served};
 use fairlead_http::http2::frame;
+pub(crate) use hangup::Hangup;
 pub use listener::Listener;
 pub use metrics::Metrics;
 pub(crate) use serve::{Extras, Shortcut, serve_with};

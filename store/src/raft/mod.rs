@@ -34,7 +34,7 @@ pub(crate) use base::wire;
 pub(crate) use feed::{Feed, History};
 pub(crate) use membership::join::join;
 pub use node::{Handle, Node};
-pub(crate) use peers::{CLUSTER_ID_HEADER, MEMBERS_PATH, put_version};
+pub(crate) use peers::{CLUSTER_ID_HEADER, Dials, MEMBERS_PATH, put_version};
 pub use peers::{Dial, Failure, InProcess, Way};
 pub(crate) use start::start_with;
 pub use start::{Membership, Opened, Outside, Rooms, Running, open, open_state, restored_membership, start};

@@ -19,7 +19,7 @@ use super::leases::Leases;
 use super::membership::admission::Admission;
 use super::membership::reconfigure::{self, Reconfiguration};
 use super::node::{Handle, Node};
-use super::peers::{self, Dial, Factory, Identity, Incarnations, Peers};
+use super::peers::{self, Dial, Dials, Factory, Identity, Incarnations, Peers};
 use super::reads::{self, Reads};
 use super::service::server;
 use super::storage::answers::Answers;
@@ -178,18 +178,18 @@ pub async fn start(
     outside: Outside,
     shutdown: CancellationToken,
 ) -> Result<Running, Error> {
-    let snapshot_dial = Arc::clone(&outside.dial);
+    let dials = Dials::of(&outside.dial);
     let rooms = (rooms, Auth::default(), Reserve::new(&config.data_dir, 0));
-    start_with(config, membership, opened, rooms, (outside, snapshot_dial), shutdown).await
+    start_with(config, membership, opened, rooms, (outside, dials), shutdown).await
 }
 
-/// As [`start`], with the auth state that apply keeps, the disk's reserve, and separate settings for the connections of snapshots.
+/// As [`start`], with the auth state that apply keeps, the disk's reserve, and separate connections for streams.
 pub(crate) async fn start_with(
     config: &Config,
     membership: &Membership,
     opened: Opened,
     (rooms, auth, reserve): (Rooms, Auth, Reserve),
-    (outside, snapshot_dial): (Outside, Dial),
+    (outside, dials): (Outside, Dials),
     shutdown: CancellationToken,
 ) -> Result<Running, Error> {
     let Outside { dial, boot, end } = outside;
@@ -206,8 +206,7 @@ pub(crate) async fn start_with(
         crate::data_dir::initial_ids(config).into_iter().map(|(name, id, _)| (id, name)).collect();
     let Rooms { mvcc, writer, tables, hub, metrics } = rooms;
     let contacts = peers::Contacts::new(member, metrics.network.clone());
-    let peers =
-        Peers::new(identity, incarnations.clone(), dial, contacts, MESSAGE_BYTES_MAX).with_snapshot_dial(snapshot_dial);
+    let peers = Peers::new(identity, incarnations.clone(), dial, contacts, MESSAGE_BYTES_MAX).with_dials(dials);
 
     let published = {
         let incarnations = incarnations.clone();
@@ -237,7 +236,12 @@ pub(crate) async fn start_with(
         catch_up: Arc::clone(&catch_up),
         observed: Arc::clone(&observed),
     };
-    let log_store = LogStore { log: opened.log.clone(), observed: Arc::clone(&observed), voting: Arc::clone(&voting) };
+    let log_store = LogStore {
+        log: opened.log.clone(),
+        observed: Arc::clone(&observed),
+        voting: Arc::clone(&voting),
+        disk_work: opened.state.disk_work.clone(),
+    };
     let raft = Raft::build(member, raft_config, factory, log_store, machine).await;
     let raft = raft.map_err(|error| Error::Raft(error.to_string()))?;
 
@@ -275,7 +279,10 @@ pub(crate) async fn start_with(
     tasks.spawn_boxed(peers::members::follow(peers.clone(), members, replica.raft.clone(), shutdown.clone()));
     tasks.spawn_boxed(peers::probe::run(peers, shutdown.clone()));
     tasks.spawn_boxed(proposer::run(Arc::clone(&node.writes), shutdown.clone()));
-    let sources = fitness::monitor::Sources { log: opened.log.clone(), state: Arc::clone(&opened.state), reserve };
+    let (log, disk_work) = (opened.log.clone(), opened.state.disk_work.clone());
+    tasks.spawn_boxed(fitness::standstill::run(Arc::clone(&node.leadership), log, disk_work, Arc::clone(&end)));
+    let (log, state) = (opened.log.clone(), Arc::clone(&opened.state));
+    let sources = fitness::monitor::Sources { log, state, reserve: reserve.clone() };
     let (leases, mut periods) = (Arc::clone(&node.leases), Periods::default());
     let age_leases = Box::new(move |sample| leases.age(&mut periods, sample));
     tasks.spawn_boxed(fitness::monitor::run(Arc::clone(&node.leadership), sources, age_leases));
@@ -284,7 +291,7 @@ pub(crate) async fn start_with(
     tasks.spawn_boxed(reads::run(Arc::clone(&node.reads), shutdown.clone()));
     tasks.spawn_boxed(upgrade::run(Arc::clone(&node.writes), shutdown.clone()));
     let is_moving = is_moving(config, replica.tables.members.clone(), incarnations);
-    let retention = Retention::new(config, opened.log.clone(), catch_up, is_moving);
+    let retention = Retention::new(config, opened.log.clone(), catch_up, is_moving, reserve);
     tasks.spawn_boxed(retention.run(Arc::clone(&replica), shutdown.clone()));
     tasks.spawn_boxed(watchdog::watch_engine(opened.state, Arc::clone(&end), shutdown.clone()));
     tasks.spawn_boxed(watchdog::watch(replica, end, shutdown));

@@ -1,4 +1,5 @@
-//! Faults of calls, where the others are faults of links: a direction of dialling that is blocked, and a limited rate.
+//! Faults of calls, where the others are faults of links: a direction of dialling that is blocked, a limited rate, and
+//! a server that stops reading.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,6 +7,10 @@ use tokio::time::sleep;
 
 use super::{Host, Inner, Network, Parcel};
 use crate::simulation::world::STEP;
+
+/// Bytes of a request that still reach a server which has stopped reading. As with hyper, a frame that begins within them is
+/// sent whole, and the next one is taken from the body before it waits.
+const WINDOW_BYTES: usize = 64 << 10;
 
 #[derive(Default)]
 pub(super) struct Shaping {
@@ -16,6 +21,7 @@ pub(super) struct Shaping {
     held_ever: BTreeMap<(Host, Host), u64>,
     /// Bytes a second for each call, by (sender, receiver).
     rates: BTreeMap<(Host, Host), u32>,
+    not_reading: BTreeSet<Host>,
 }
 
 impl Network {
@@ -40,11 +46,18 @@ impl Network {
         self.lock().shaping.rates.insert((from, to), bytes_per_second);
     }
 
+    /// Each request to `host` stops after [`WINDOW_BYTES`], so that small calls still pass.
+    #[cfg(test)]
+    pub(crate) fn stop_reading(&self, host: Host) {
+        self.lock().shaping.not_reading.insert(host);
+    }
+
     /// Ends every block and every limit.
     pub(crate) fn lift_shaping(&self) {
         let mut inner = self.lock();
         inner.shaping.blocked.clear();
         inner.shaping.rates.clear();
+        inner.shaping.not_reading.clear();
         for parcel in std::mem::take(&mut inner.shaping.held) {
             // It has passed its link already, and arrives before all later parcels of its call.
             let key = (0, inner.number());
@@ -52,8 +65,15 @@ impl Network {
         }
     }
 
-    /// Waits for as long as `from` takes to send `bytes` in a call.
-    pub(crate) async fn pace(&self, from: Host, call: u64, bytes: usize) {
+    /// Waits for as long as `from` takes to send `bytes` in a call, after those that it has `sent`.
+    pub(crate) async fn pace(&self, from: Host, call: u64, sent: usize, bytes: usize) {
+        let is_unread = || {
+            let inner = self.lock();
+            inner.calls.get(&call).is_some_and(|call| call.from == from && inner.shaping.not_reading.contains(&call.to))
+        };
+        while sent >= WINDOW_BYTES && is_unread() {
+            sleep(STEP).await;
+        }
         let rate = || {
             let inner = self.lock();
             let call = inner.calls.get(&call)?;

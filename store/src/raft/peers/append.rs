@@ -2,22 +2,29 @@
 //!
 //! openraft waits for ever on a stream that hangs while heartbeats pass, so each outstanding reply has a deadline here, and
 //! a late one ends the stream: openraft then probes afresh. An idle stream has none.
+//!
+//! openraft's request stream holds the lock of its log reader while it reads from the files, and the core waits for that lock
+//! before a purge. So the session's own task polls the stream, and finishes each read whether or not the peer takes anything.
 
 use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
+use std::task::Poll;
 use std::time::Duration;
 
 use fairlead_proto::peer::{Frame, raft_client::RaftClient};
-use futures::{Stream, StreamExt, stream};
+use futures::future::{BoxFuture, Either, pending, poll_fn};
+use futures::{FutureExt, Stream, StreamExt, stream};
 use openraft::base::BoxStream;
 use openraft::errors::RPCError;
-use tokio::sync::Notify;
+use tokio::sync::mpsc;
 use tokio::time::Instant;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use super::client::{Greeted, unreachable};
 use super::contact::Contact;
-use crate::planted::{self, Bug};
+use crate::planted::{self, Bug, NamedBug};
 use crate::raft::base::timing::Timing;
 use crate::raft::base::types::{AppendError, AppendRequest, AppendResult, LogId, TypeConfig, term_of};
 use crate::raft::base::wire;
@@ -32,7 +39,6 @@ const BYTES_PER_SECOND_MIN: f64 = (64 << 10) as f64;
 #[derive(Default)]
 struct Outstanding {
     sent: Mutex<VecDeque<(Instant, Duration)>>,
-    first: Notify,
     /// The last entry that was sent, for [`Bug::AppendAssumed`] alone.
     assumed: Mutex<Option<LogId>>,
 }
@@ -41,9 +47,6 @@ impl Outstanding {
     fn push(&self, bytes: usize) {
         let mut sent = self.sent.lock().expect("no holder panics");
         sent.push_back((Instant::now(), Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND_MIN)));
-        if sent.len() == 1 {
-            self.first.notify_one();
-        }
     }
 
     fn pop(&self) {
@@ -73,6 +76,12 @@ impl Outstanding {
     fn unopened<'s>(&self, error: RPCError<TypeConfig>) -> RpcResult<BoxStream<'s, RpcResult<AppendResult>>> {
         let last = self.failed(error)?;
         Ok(Box::pin(stream::iter([Ok(last)])))
+    }
+
+    /// Resolves when the oldest request is `deadline` late. Only the task that pushes may poll this, after its pushes.
+    async fn overdue(&self, deadline: Duration) {
+        let oldest = poll_fn(|_| self.oldest().map_or(Poll::Pending, Poll::Ready)).await;
+        tokio::time::sleep_until(oldest + deadline).await;
     }
 
     fn oldest(&self) -> Option<Instant> {
@@ -123,55 +132,67 @@ pub(super) async fn pipelined<'s>(
         sent.assume(&request);
         Frame { body }
     });
-    let opened = tokio::time::timeout(timing.election, client.stream_append(frames)).await;
+    let (frames, mut relay) = relay(frames);
+    let opened = tokio::select! {
+        biased;
+        never = &mut relay => match never {},
+        opened = tokio::time::timeout(timing.election, client.stream_append(frames)) => opened,
+    };
     let replies = match opened {
         Ok(Ok(response)) => response.into_inner(),
         Ok(Err(status)) => return outstanding.unopened(unreachable(status.message())),
         Err(_) => return outstanding.unopened(unreachable("timed out opening the append stream")),
     };
-    let state = Some((replies, outstanding, follower));
+    let state = Some((replies, relay, outstanding, follower));
     Ok(Box::pin(stream::unfold(state, move |state| async move {
-        let (mut replies, outstanding, follower) = state?;
-        let reply = next_reply(&mut replies, &outstanding, timing.sync_deadline()).await?;
+        let (mut replies, mut relay, outstanding, follower) = state?;
+        let reply = tokio::select! {
+            biased;
+            never = &mut relay => match never {},
+            reply = next_reply(&mut replies, &outstanding) => reply?,
+            () = outstanding.overdue(timing.sync_deadline()) => {
+                Err(unreachable("timed out waiting for an append response"))
+            }
+        };
         let reply = reply.and_then(|result| follower.responded(term, result));
         let go_on = matches!(reply, Ok(Ok(_)));
         let reply = reply.or_else(|error| outstanding.failed(error));
-        let rest = go_on.then_some((replies, outstanding, follower));
+        let rest = go_on.then_some((replies, relay, outstanding, follower));
         Some((reply, rest))
     })))
 }
 
-/// The next reply; `None` where the peer ended the stream with nothing outstanding.
-async fn next_reply(
-    replies: &mut Streaming<Frame>,
-    outstanding: &Outstanding,
-    deadline: Duration,
-) -> Option<RpcResult<AppendResult>> {
-    loop {
-        let oldest = outstanding.oldest();
-        let due = oldest.map(|sent| sent + deadline);
-        tokio::select! {
-            biased;
-            reply = replies.message() => {
-                outstanding.pop();
-                return match reply {
-                    Ok(Some(frame)) => Some(wire::decode_stream_result(frame.body).map_err(unreachable)),
-                    Ok(None) if outstanding.oldest().is_none() && oldest.is_none() => None,
-                    Ok(None) => Some(Err(unreachable("the peer closed the append stream"))),
-                    Err(status) => Some(Err(unreachable(status.message()))),
-                };
-            }
-            () = at(due) => return Some(Err(unreachable("timed out waiting for an append response"))),
-            () = outstanding.first.notified(), if due.is_none() => {}
-        }
+/// Returns a stream for the transport, and a future that feeds it and owns `frames`. It is at most two frames ahead.
+fn relay<S>(mut frames: S) -> (Either<ReceiverStream<Frame>, S>, BoxFuture<'static, Infallible>)
+where
+    S: Stream<Item = Frame> + Send + Unpin + 'static,
+{
+    if planted::is(NamedBug::AppendsAtPeersPace) {
+        return (Either::Right(frames), pending().boxed());
     }
+    let (transport, taken) = mpsc::channel(1);
+    let feed = async move {
+        while let Some(frame) = frames.next().await {
+            if transport.send(frame).await.is_err() {
+                break;
+            }
+        }
+        drop((frames, transport));
+        pending().await
+    };
+    (Either::Left(ReceiverStream::new(taken)), feed.boxed())
 }
 
-/// Sleeps until `due`, or for ever.
-async fn at(due: Option<Instant>) {
-    match due {
-        Some(due) => tokio::time::sleep_until(due).await,
-        None => std::future::pending().await,
+/// The next reply; `None` where the peer ended the stream with nothing outstanding.
+async fn next_reply(replies: &mut Streaming<Frame>, outstanding: &Outstanding) -> Option<RpcResult<AppendResult>> {
+    let reply = replies.message().await;
+    let was_idle = outstanding.oldest().is_none();
+    outstanding.pop();
+    match reply {
+        Ok(Some(frame)) => Some(wire::decode_stream_result(frame.body).map_err(unreachable)),
+        Ok(None) if was_idle => None,
+        Ok(None) => Some(Err(unreachable("the peer closed the append stream"))),
+        Err(status) => Some(Err(unreachable(status.message()))),
     }
 }
 

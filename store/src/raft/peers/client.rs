@@ -24,6 +24,7 @@ use super::contact::{Contact, Contacts};
 use super::heartbeat::Heartbeats;
 use super::hello;
 use super::hello::{Identity, Incarnations};
+use super::line::{Dials, Line};
 use super::metered::Called;
 use super::way::Way;
 use super::{append, snapshot};
@@ -88,7 +89,7 @@ struct Channels {
     reads: Ways,
 }
 
-type Ways = watch::Sender<Vec<Way>>;
+type Ways = watch::Sender<Vec<Line>>;
 
 /// All peers: who we are, how to call them.
 #[derive(Clone)]
@@ -98,7 +99,7 @@ pub(crate) struct Peers {
     membership: Announced,
     lineage: Arc<lineage::Shared>,
     dial: Dial,
-    snapshot_dial: Dial,
+    dials: Dials,
     channels: Arc<Mutex<BTreeMap<u64, Arc<Channels>>>>,
     added: Arc<Notify>,
     contacts: Contacts,
@@ -120,7 +121,7 @@ impl Peers {
             incarnations,
             membership,
             lineage,
-            snapshot_dial: Arc::clone(&dial),
+            dials: Dials::of(&dial),
             dial,
             channels,
             added,
@@ -129,8 +130,8 @@ impl Peers {
         }
     }
 
-    pub(crate) fn with_snapshot_dial(self, snapshot_dial: Dial) -> Self {
-        Self { snapshot_dial, ..self }
+    pub(crate) fn with_dials(self, dials: Dials) -> Self {
+        Self { dials, ..self }
     }
 
     pub(crate) fn with_lineage(self, lineage: Arc<lineage::Shared>) -> Self {
@@ -175,10 +176,11 @@ impl Peers {
         if before.as_deref() != Some(urls) {
             // A peer without a URL gets a way that is never reached.
             let dialled = || urls.iter().map(String::as_str).chain(urls.is_empty().then_some(""));
-            for ways in [&channels.raft, &channels.forward, &channels.reads] {
-                ways.send_replace(dialled().map(|url| (self.dial)(url)).collect());
+            channels.forward.send_replace(dialled().map(|url| (self.dial)(url).into()).collect());
+            for ways in [&channels.raft, &channels.reads] {
+                ways.send_replace(dialled().map(&*self.dials.streams).collect());
             }
-            channels.snapshot.send_replace(dialled().map(|url| (self.snapshot_dial)(url)).collect());
+            channels.snapshot.send_replace(dialled().map(&*self.dials.snapshots).collect());
             self.added.notify_one();
         }
         channels

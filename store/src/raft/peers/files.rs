@@ -7,10 +7,12 @@ use std::time::Duration;
 use fairlead_proto::peer::state_files_client::StateFilesClient;
 use fairlead_proto::peer::{FileOffer, HeldFile, TransferRequest, transfer_reply, transfer_request};
 use tokio::sync::{mpsc, oneshot};
+use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use super::client::Greeted;
+use super::patience::Patience;
 use super::snapshot::SNAPSHOT_CHUNKS_MAX;
 use crate::engine::Engine;
 use crate::mvcc;
@@ -19,9 +21,9 @@ use crate::raft::base::wire;
 use crate::raft::storage::files::Checkpoint;
 use crate::raft::storage::state_dir::StateDir;
 
-/// Each attempt costs a flush, so a peer without space is not asked again at once.
+/// Space does not come back quickly, so a peer without it is not asked again at once.
 const NO_SPACE_PAUSE: Duration = Duration::from_secs(5);
-/// How long a failed transfer waits for this side's error. The transport can keep a reader blocked that has none.
+/// How long a failed transfer waits for this side's error. A reader that has none may be busy with a large file.
 const READER_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The space that rows take at the receiver, as a multiple of their size: it needs two copies, and small values are stored twice.
 const ROW_SPACE_FACTOR: u64 = 4;
@@ -31,19 +33,20 @@ const ROW_SPACE_FACTOR: u64 = 4;
 /// `None` means that rows have to be sent instead. They need no space here, and reading them shows this member its own damage.
 pub(super) async fn send(
     client: &mut StateFilesClient<Greeted>,
+    patience: &mut Patience,
     peer: &str,
     vote: &Vote,
     applied_min: u64,
     state: Arc<StateDir>,
 ) -> Result<Option<Vote>, String> {
     let (requests, outgoing) = mpsc::channel(SNAPSHOT_CHUNKS_MAX);
-    let ((tell_count, count), (tell_held, held)) = (oneshot::channel(), oneshot::channel());
+    let ((tell_offer, offered), (tell_held, held)) = (oneshot::channel(), oneshot::channel());
     let offer = FileOffer { vote: wire::encode_vote(vote), applied_min, files: Vec::new() };
     let engine = state.engine();
     // The thread owns the checkpoint, and removes it however this future ends.
-    let reader = fairlead_task::spawn_blocking(move || read(&state, offer, &requests, tell_count, held));
-    let installed = match count.await {
-        Ok(count) => exchange(client, outgoing, count, tell_held).await,
+    let reader = fairlead_task::spawn_blocking(move || read(&state, offer, &requests, tell_offer, held));
+    let installed = match offered.await {
+        Ok(offer) => exchange(client, patience, offer, tell_held, outgoing).await,
         Err(_) => Err(Status::aborted("there is no checkpoint")),
     };
     let status = match installed {
@@ -81,21 +84,29 @@ fn are_rows_smaller(engine: &dyn Engine) -> bool {
 
 async fn exchange(
     client: &mut StateFilesClient<Greeted>,
-    outgoing: mpsc::Receiver<TransferRequest>,
-    count: usize,
+    patience: &mut Patience,
+    offer: FileOffer,
     tell_held: oneshot::Sender<Vec<HeldFile>>,
+    pieces: mpsc::Receiver<TransferRequest>,
 ) -> Result<Vote, Status> {
-    let mut replies = client.transfer(ReceiverStream::new(outgoing)).await?.into_inner();
-    let mut held = Vec::with_capacity(count);
+    let (count, bytes) = (offer.files.len(), offer.files.iter().map(|file| file.bytes).sum());
+    let (transport, taken) = mpsc::channel(1);
+    let offer = tokio_stream::once(TransferRequest { part: Some(transfer_request::Part::Offer(offer)) });
     let unexpected = || Status::internal("the peer's response is out of order");
-    while held.len() < count {
-        match replies.message().await?.and_then(|reply| reply.part) {
-            Some(transfer_reply::Part::Held(file)) => held.push(file),
-            _ => return Err(unexpected()),
+    let accepted = async {
+        let mut replies = client.transfer(offer.chain(ReceiverStream::new(taken))).await?.into_inner();
+        let mut held = Vec::with_capacity(count);
+        while held.len() < count {
+            match replies.message().await?.and_then(|reply| reply.part) {
+                Some(transfer_reply::Part::Held(file)) => held.push(file),
+                _ => return Err(unexpected()),
+            }
         }
-    }
+        Ok((replies, held))
+    };
+    let (mut replies, held) = patience.wait(bytes, accepted).await??;
     tell_held.send(held).ok();
-    match replies.message().await?.and_then(|reply| reply.part) {
+    match patience.upload(pieces, transport, bytes, replies.message()).await?.and_then(|reply| reply.part) {
         Some(transfer_reply::Part::Vote(vote)) => {
             wire::decode_vote(vote).map_err(|error| Status::internal(error.to_string()))
         }
@@ -108,14 +119,17 @@ fn read(
     state: &StateDir,
     offer: FileOffer,
     requests: &mpsc::Sender<TransferRequest>,
-    tell_count: oneshot::Sender<usize>,
+    tell_offer: oneshot::Sender<FileOffer>,
     held: oneshot::Receiver<Vec<HeldFile>>,
 ) -> io::Result<u64> {
     let ended = || io::Error::from(io::ErrorKind::BrokenPipe);
     let send = |part| requests.blocking_send(TransferRequest { part: Some(part) }).map_err(|_| ended());
-    let checkpoint = Checkpoint::of(state)?;
-    send(transfer_request::Part::Offer(FileOffer { files: checkpoint.files().to_vec(), ..offer }))?;
-    tell_count.send(checkpoint.files().len()).map_err(|_| ended())?;
+    let checkpoint = Checkpoint::of(state, offer.applied_min)?;
+    tell_offer.send(FileOffer { files: checkpoint.files().to_vec(), ..offer }).map_err(|_| ended())?;
     let held = held.blocking_recv().map_err(|_| ended())?;
     checkpoint.send(&held, &mut |piece| send(transfer_request::Part::Piece(piece)))
 }
+
+#[cfg(test)]
+#[path = "files_test.rs"]
+mod tests;

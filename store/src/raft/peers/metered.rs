@@ -23,22 +23,23 @@ use tower::Service;
 use super::contact::{Contact, Contacts};
 use super::hello;
 use super::hello::Caller;
-use super::way::{Failure, Way};
+use super::line::Line;
+use super::way::Failure;
 
 /// The way to one peer, at the URL that its contact has selected.
 #[derive(Clone)]
 pub(crate) struct Called {
     /// One per URL; not empty.
-    ways: Vec<Way>,
+    ways: Vec<Line>,
     /// Replaces them when the member's URLs are updated: openraft keeps its clients.
-    updates: watch::Receiver<Vec<Way>>,
+    updates: watch::Receiver<Vec<Line>>,
     /// The one that was last polled for readiness.
     url: usize,
     contact: Arc<Contact>,
 }
 
 impl Called {
-    pub(super) fn new(mut updates: watch::Receiver<Vec<Way>>, contact: Arc<Contact>) -> Called {
+    pub(super) fn new(mut updates: watch::Receiver<Vec<Line>>, contact: Arc<Contact>) -> Called {
         let ways = updates.borrow_and_update().clone();
         Called { ways, updates, url: 0, contact }
     }
@@ -54,7 +55,7 @@ impl Service<Request<Body>> for Called {
             self.ways = self.updates.borrow_and_update().clone();
         }
         self.url = self.contact.url() % self.ways.len();
-        let ready = ready!(self.ways[self.url].poll_ready(cx));
+        let ready = ready!(self.ways[self.url].way.poll_ready(cx));
         if ready.is_err() {
             failed(&self.contact, self.ways.len());
             self.contact.is_lost();

@@ -4,7 +4,7 @@
 //! frame 1   vote          frames 2…   pieces of a snapshot file (`snapshot_file`), as they are written
 //! ```
 //! Promises: memory is bounded by [`SNAPSHOT_CHUNKS_MAX`] pieces of [`SNAPSHOT_CHUNK_BYTES`] on each side; what arrives is
-//! verified whole before openraft hears of it; a transfer that makes no progress for [`SNAPSHOT_STALL_MAX`] ends.
+//! verified whole before openraft hears of it; a transfer ends with its term, or when the sender's [`Patience`] does.
 
 use std::future::Future;
 use std::io::{self, Write};
@@ -21,6 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::client::{Greeted, Peers};
 use super::files;
+use super::patience::{Patience, SNAPSHOT_STALL_MAX};
 use crate::raft::base::types::{TypeConfig, Vote};
 use crate::raft::base::wire;
 use crate::raft::storage::snapshot::Exporter;
@@ -30,8 +31,6 @@ use crate::simulated;
 const SNAPSHOT_CHUNK_BYTES: usize = 256 * 1024;
 /// Pieces written but not yet sent.
 pub(crate) const SNAPSHOT_CHUNKS_MAX: usize = 4;
-/// The longest time without a piece taken by the transport, and the longest wait for the install to be confirmed.
-pub(crate) const SNAPSHOT_STALL_MAX: Duration = Duration::from_secs(60);
 
 /// A peer with little space is asked so many times before a snapshot is tried anyway: it may be small enough.
 const SPACE_CHECKS_MAX: usize = 60;
@@ -57,11 +56,13 @@ pub(super) async fn wait_for_receiver(
 pub(super) struct Clients {
     files: StateFilesClient<Greeted>,
     rows: SnapshotClient<Greeted>,
+    patience: Patience,
 }
 
 impl Clients {
     pub(super) fn new(channel: impl Fn() -> Greeted) -> Self {
-        Self { files: StateFilesClient::new(channel()), rows: SnapshotClient::new(channel()) }
+        let (files, rows) = (StateFilesClient::new(channel()), SnapshotClient::new(channel()));
+        Self { files, rows, patience: Patience::default() }
     }
 }
 
@@ -80,12 +81,13 @@ pub(super) async fn send(
     let started = std::time::Instant::now();
     let install = async {
         if exporter.state.engine().has_files() {
-            let sent = files::send(&mut clients.files, &label, &vote, applied_min, Arc::clone(&exporter.state)).await;
+            let state = Arc::clone(&exporter.state);
+            let sent = files::send(&mut clients.files, &mut clients.patience, &label, &vote, applied_min, state).await;
             if let Some(vote) = sent.map_err(failed)? {
                 return Ok(SnapshotResponse::new(vote));
             }
         }
-        send_rows(&mut clients.rows, vote, exporter.clone()).await.map(SnapshotResponse::new)
+        send_rows(clients, vote, exporter.clone()).await.map(SnapshotResponse::new)
     };
     let result = tokio::select! {
         biased;
@@ -107,14 +109,12 @@ pub(super) async fn send(
     result
 }
 
-async fn send_rows(
-    client: &mut SnapshotClient<Greeted>,
-    vote: Vote,
-    exporter: Exporter,
-) -> Result<Vote, StreamingError<TypeConfig>> {
+async fn send_rows(clients: &mut Clients, vote: Vote, exporter: Exporter) -> Result<Vote, StreamingError<TypeConfig>> {
+    let (bytes, (transport, taken)) = (exporter.state.engine().disk_bytes(), mpsc::channel(1));
     let (frames, outgoing) = mpsc::channel(simulated::room(SNAPSHOT_CHUNKS_MAX));
     let writer = fairlead_task::spawn(simulated::blocking(move || write(&exporter, &vote, frames)));
-    let reply = client.install(ReceiverStream::new(outgoing)).await.map_err(|status| failed(status.message()))?;
+    let reply = clients.patience.upload(outgoing, transport, bytes, clients.rows.install(ReceiverStream::new(taken)));
+    let reply = reply.await.map_err(|status| failed(status.message()))?;
     let vote = wire::decode_vote(reply.into_inner().body).map_err(failed)?;
     writer.await.map_err(failed)?.map_err(failed)?.map_err(failed)?;
     Ok(vote)

@@ -40,6 +40,8 @@ pub(crate) enum Problem {
     Apply,
     #[error("this member leads, but hears no quorum")]
     NoQuorum,
+    #[error("the raft core stands still, although the disk is idle")]
+    Core,
 }
 
 impl Vitals {

@@ -8,11 +8,13 @@ use fairlead_proto::peer::state_files_server::StateFiles;
 use fairlead_proto::peer::{FilePiece, TransferReply, TransferRequest, transfer_reply, transfer_request};
 use futures::stream::{self, BoxStream, StreamExt};
 use tokio::sync::mpsc;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::server::{PeerService, caller};
 use crate::raft::base::wire;
-use crate::raft::peers::snapshot::{SNAPSHOT_CHUNKS_MAX, SNAPSHOT_STALL_MAX};
+use crate::raft::peers::patience::SNAPSHOT_STALL_MAX;
+use crate::raft::peers::snapshot::SNAPSHOT_CHUNKS_MAX;
 use crate::raft::storage::files::Rejection;
 
 #[tonic::async_trait]
@@ -28,21 +30,27 @@ impl StateFiles for PeerService {
             return Err(Status::unimplemented("this member's state is not in files"));
         }
         let mut incoming = request.into_inner();
-        let first = next_part(&mut incoming).await.map_err(|error| Status::unavailable(error.to_string()))?;
+        let first = next_part(&mut incoming).await.map_err(broken)?;
         let transfer_request::Part::Offer(offer) = first else {
             return Err(Status::invalid_argument("a transfer begins with an offer"));
         };
         let vote = wire::decode_vote(offer.vote).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let accepted = node.inbox.accept_files(from, offer.files).await.map_err(status)?;
+        let claim = node.inbox.claim(&vote);
+        let accepted = claim.run(node.inbox.accept_files(from, offer.files)).await.map_err(broken)?.map_err(status)?;
         let held: Vec<_> = accepted.parts.held().iter().map(|held| Ok(transfer_reply::Part::Held(*held))).collect();
         let installed = async move {
             let (pieces, received) = mpsc::channel(SNAPSHOT_CHUNKS_MAX);
             let mut install = pin!(node.inbox.install_files(vote, offer.applied_min, accepted, received));
-            let installed = tokio::select! {
+            tokio::select! {
                 installed = &mut install => installed,
                 () = pass_pieces(incoming, pieces) => install.await,
-            };
-            Ok(transfer_reply::Part::Vote(wire::encode_vote(&installed.map_err(status)?)))
+            }
+        };
+        // The response is polled at the sender's pace, and the transfer must be able to end without it.
+        let installed = AbortOnDropHandle::new(fairlead_task::spawn(async move { claim.run(installed).await }));
+        let installed = async move {
+            let vote = installed.await.map_err(broken)?.map_err(broken)?.map_err(status)?;
+            Ok(transfer_reply::Part::Vote(wire::encode_vote(&vote)))
         };
         let parts = stream::iter(held).chain(stream::once(installed));
         Ok(Response::new(parts.map(|part| part.map(|part| TransferReply { part: Some(part) })).boxed()))
@@ -68,6 +76,10 @@ async fn next_part(incoming: &mut Streaming<TransferRequest>) -> io::Result<tran
     let message = message.map_err(|_| io::Error::other("the snapshot transfer stalled"))?;
     let message = message.map_err(|status| io::Error::other(status.message().to_owned()))?;
     message.and_then(|message| message.part).ok_or_else(|| io::Error::other("the transfer broke off"))
+}
+
+fn broken(error: impl ToString) -> Status {
+    Status::unavailable(error.to_string())
 }
 
 /// The sender acts on the code.

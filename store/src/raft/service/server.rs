@@ -197,11 +197,14 @@ impl Snapshot for PeerService {
         let mut incoming = request.into_inner();
         let vote = next_frame(&mut incoming).await?.ok_or_else(|| Status::invalid_argument("empty snapshot"))?;
         let vote = wire::decode_vote(vote).map_err(bad)?;
-        let mut staging = self.node.inbox.stage_snapshot(from).await.map_err(dead)?;
-        while let Some(piece) = next_frame(&mut incoming).await? {
-            staging.write(piece).await.map_err(dead)?;
-        }
-        let vote = self.node.inbox.install_snapshot(vote, staging).await.map_err(dead)?;
+        let installed = async {
+            let mut staging = self.node.inbox.stage_snapshot(from).await.map_err(dead)?;
+            while let Some(piece) = next_frame(&mut incoming).await? {
+                staging.write(piece).await.map_err(dead)?;
+            }
+            self.node.inbox.install_snapshot(vote, staging).await.map_err(dead)
+        };
+        let vote = self.node.inbox.claim(&vote).run(installed).await.map_err(dead)??;
         Ok(Response::new(Frame { body: wire::encode_vote(&vote) }))
     }
 }

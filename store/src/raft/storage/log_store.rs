@@ -9,6 +9,7 @@ use futures::{Stream, StreamExt, stream};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 
+use super::disk_work::DiskWork;
 use super::observed::Observed;
 use super::voting::Voting;
 use crate::log::{self, Log};
@@ -25,6 +26,7 @@ pub(crate) struct LogStore {
     pub(crate) log: Log,
     pub(crate) observed: Arc<Observed>,
     pub(crate) voting: Arc<Voting>,
+    pub(crate) disk_work: DiskWork,
 }
 
 fn to_log(id: &LogId) -> log::LogId {
@@ -48,8 +50,13 @@ impl LogStore {
         let read = match self.log.read_cached(from, to, READ_BYTES_MAX) {
             Some(entries) => entries,
             None => {
-                let log = self.log.clone();
-                let read = simulated::blocking(move || log.read(from, to, READ_BYTES_MAX));
+                simulated::read_delay().await;
+                let (log, work) = (self.log.clone(), self.disk_work.begin());
+                let read = simulated::blocking(move || {
+                    // It ends with the read, even if nobody polls for the result.
+                    let _work = work;
+                    log.read(from, to, READ_BYTES_MAX)
+                });
                 read.await.map_err(io::Error::other)?.map_err(failed)?
             }
         };

@@ -7,6 +7,7 @@ pub(super) mod align;
 pub(super) mod answers;
 pub(super) mod archiving;
 pub(super) mod catch_up;
+pub(super) mod disk_work;
 pub(super) mod divergence;
 pub(super) mod files;
 pub(super) mod force;
@@ -21,6 +22,7 @@ pub(crate) mod seed;
 pub(super) mod snapshot;
 pub(super) mod state_dir;
 pub(super) mod state_machine;
+pub(super) mod succession;
 #[cfg(test)]
 pub(super) mod suite_test;
 pub(super) mod voting;

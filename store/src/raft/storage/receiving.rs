@@ -14,6 +14,7 @@ use super::Replica;
 use super::files::{Parts, Rejection};
 use super::snapshot::{SnapshotData, Staging};
 use super::state_dir::{Generation, StateDir};
+use super::succession::{Claim, Succession};
 use crate::metrics::{Disk, Network};
 use crate::raft::base::types::{SnapshotMeta, Vote};
 use crate::simulated;
@@ -95,6 +96,7 @@ pub(crate) struct Inbox {
     state: Arc<StateDir>,
     folder: PathBuf,
     turns: Turns,
+    succession: Succession,
 }
 
 /// An accepted offer of files.
@@ -106,7 +108,14 @@ pub(crate) struct IncomingFiles {
 
 impl Inbox {
     pub(crate) fn new(replica: Arc<Replica>, state: Arc<StateDir>, folder: PathBuf) -> Self {
-        Self { replica, state, folder, turns: Arc::new(Mutex::new(tokio::time::Instant::now())) }
+        let turns = Arc::new(Mutex::new(tokio::time::Instant::now()));
+        Self { replica, state, folder, turns, succession: Succession::default() }
+    }
+
+    /// Cancels an earlier transfer for the one that is offered under `vote`. Every step of that must run under the claim. It still
+    /// waits for its turn, since the earlier one's thread may be writing files of the same names.
+    pub(crate) fn claim(&self, vote: &Vote) -> Claim {
+        self.succession.claim(vote.leader_id.term, Arc::clone(&self.replica))
     }
 
     async fn begin(&self, from: u64) -> (Turn, Receiving) {
@@ -128,8 +137,9 @@ impl Inbox {
 
     /// Installs what was received, and answers with this member's vote.
     pub(crate) async fn install_snapshot(&self, vote: Vote, incoming: Incoming) -> io::Result<Vote> {
-        let Incoming { staging, receiving, _turn } = incoming;
-        let installed = async { self.install(vote, staging.fill(Arc::clone(&self.state)).await?).await };
+        let (Incoming { staging, receiving, _turn: turn }, state) = (incoming, Arc::clone(&self.state));
+        let (filled, _turn) = fairlead_task::spawn(async move { (staging.fill(state).await, turn) }).await?;
+        let installed = async { self.install(vote, filled?).await };
         receiving.end(installed.await, &self.replica.metrics.disk)
     }
 

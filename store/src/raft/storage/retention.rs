@@ -5,7 +5,8 @@
 //! This also bounds what is replayed after a crash, which is the log behind the last snapshot: in bytes by the log's own bound,
 //! and in entries by [`REPLAYED_ENTRIES_MAX`], whatever `--snapshot-count` says.
 //! Promises: the log is purged only behind a snapshot, that is behind what is flushed, and by openraft, which spares what a
-//! live stream still sends; what follows a snapshot in transit stays too (`catch_up`). Both end at [`CATCH_UP_FACTOR`].
+//! live stream still sends; what follows a snapshot in transit stays too (`catch_up`). Both end at [`CATCH_UP_FACTOR`],
+//! or at [`TIGHT_FACTOR`] when this member needs the space.
 //! Does not: shorten a log whose entries are not applied.
 
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::Replica;
 use super::catch_up::CatchUp;
 use crate::config::Config;
+use crate::disk::Reserve;
 use crate::log::Log;
 use crate::raft::base::types::{LogId, TypeConfig};
 
@@ -29,6 +31,8 @@ const ENTRIES_A_PURGE: u64 = 256;
 const REPLAYED_ENTRIES_MAX: u64 = 20_000;
 /// For a member that is catching up, the log may grow to so many times its usual limit: 1 GiB by default.
 const CATCH_UP_FACTOR: u64 = 32;
+/// The same while this member's disk comes close to its reserve.
+const TIGHT_FACTOR: u64 = 2;
 /// The same for entries that are not yet archived: 256 MiB by default.
 const ARCHIVE_FACTOR: u64 = 8;
 
@@ -40,15 +44,16 @@ pub(crate) struct Retention {
     bytes_max: u64,
     catch_up: Arc<CatchUp>,
     is_held: Hold,
+    reserve: Reserve,
 }
 
 /// Whether nothing is to be purged for now, up to [`CATCH_UP_FACTOR`].
 pub(crate) type Hold = Box<dyn Fn() -> bool + Send + Sync>;
 
 impl Retention {
-    pub(crate) fn new(config: &Config, log: Log, catch_up: Arc<CatchUp>, is_held: Hold) -> Self {
+    pub(crate) fn new(config: &Config, log: Log, catch_up: Arc<CatchUp>, is_held: Hold, reserve: Reserve) -> Self {
         let (entries_kept, bytes_max) = (config.snapshot_catchup_entries, config.log_retained_bytes_max);
-        Self { log, entries_kept, bytes_max, catch_up, is_held }
+        Self { log, entries_kept, bytes_max, catch_up, is_held, reserve }
     }
 
     /// Has the log purged whenever it is too long, until `shutdown`.
@@ -100,7 +105,8 @@ impl Retention {
             |member| Some((*replica.raft.metrics().borrow_watched().replication.as_ref()?.get(&member)?)?.index());
         let limit = self.catch_up.purge_limit(reach.applied.unwrap_or(0), matched);
         let surplus = surplus?;
-        let bytes_max = self.bytes_max.saturating_mul(CATCH_UP_FACTOR);
+        let factor = if self.reserve.is_tight() { TIGHT_FACTOR } else { CATCH_UP_FACTOR };
+        let bytes_max = self.bytes_max.saturating_mul(factor);
         if self.log.excess(bytes_max, self.bytes_max / KEPT).is_none() {
             return (!(self.is_held)()).then(|| limit.map_or(surplus, |limit| limit.min(surplus)));
         }

@@ -107,6 +107,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
+        let _work = self.state.disk_work.begin();
         let saving = self.disk.snap_save_total_duration_seconds.start_timer();
         let syncing = self.disk.snap_fsync_duration_seconds.start_timer();
         fail::fail_point!("raftBeforeSaveSnap");

@@ -14,6 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 
+use super::disk_work::{DiskWork, Operation};
 pub use crate::engine::open::OpenEngine;
 use crate::engine::{self, Engine};
 use crate::files::replace_file;
@@ -41,6 +42,7 @@ pub(crate) struct StateDir {
     root: PathBuf,
     open: OpenEngine,
     current: RwLock<(u64, Arc<dyn Engine>)>,
+    pub(crate) disk_work: DiskWork,
 }
 
 /// A generation being filled; its folder is removed on drop unless it was made current.
@@ -48,6 +50,9 @@ pub(crate) struct Generation {
     number: u64,
     engine: Arc<dyn Engine>,
     published: bool,
+    disk_work: DiskWork,
+    /// Dropped after the engine. openraft's core itself drops a generation that it rejects.
+    removal: Option<Operation>,
 }
 
 impl Generation {
@@ -59,6 +64,7 @@ impl Generation {
 impl Drop for Generation {
     fn drop(&mut self) {
         if !self.published {
+            self.removal = Some(self.disk_work.begin());
             self.engine.discard();
         }
     }
@@ -83,7 +89,8 @@ impl StateDir {
             return Err(Error::Current(root.join("CURRENT")));
         }
         let engine = open(&root.join(name(number)))?;
-        let dir = Self { root: root.to_owned(), open, current: RwLock::new((number, engine)) };
+        let current = RwLock::new((number, engine));
+        let dir = Self { root: root.to_owned(), open, current, disk_work: DiskWork::default() };
         // A killed process may have replaced CURRENT without the sync, so it is made durable before the others go.
         dir.write_current(number)?;
         others.iter().try_for_each(|path| fs::remove_dir_all(path).map_err(io("remove", path)))?;
@@ -104,7 +111,11 @@ impl StateDir {
     pub(crate) fn stage(&self) -> Result<Generation, Error> {
         let number = self.fresh_number()?;
         let engine = (self.open)(&self.root.join(name(number)))?;
-        Ok(Generation { number, engine, published: false })
+        Ok(self.unpublished(number, engine))
+    }
+
+    fn unpublished(&self, number: u64, engine: Arc<dyn Engine>) -> Generation {
+        Generation { number, engine, published: false, disk_work: self.disk_work.clone(), removal: None }
     }
 
     /// Where the files of a snapshot are received. It need not exist.
@@ -121,7 +132,7 @@ impl StateDir {
         let renamed = renamed.map_err(|source| Error::Io { operation: "rename", path: incoming, source });
         let engine =
             renamed.and_then(|()| Ok((self.open)(&path)?)).inspect_err(|_| StateDir::remove_leftover(&path))?;
-        Ok(Generation { number, engine, published: false })
+        Ok(self.unpublished(number, engine))
     }
 
     /// An empty directory on the state's device.

@@ -284,6 +284,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
+        let _work = self.state.disk_work.begin();
         let (mut group, mut bytes) = (Entries::new(), 0);
         while let Some(next) = entries.try_next().await? {
             bytes += bytes_of(&next.0);
@@ -309,6 +310,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let SnapshotData::Staged(generation) = snapshot else {
             return Err(io::Error::other("a member cannot install its own state"));
         };
+        let _work = self.state.disk_work.begin();
         self.metrics.server.snapshot_apply_in_progress_total.set(1);
         let (state, syncs) = (Arc::clone(&self.state), self.metrics.disk.snap_db_fsync_duration_seconds.clone());
         let lineage = self.lineage();

@@ -69,7 +69,8 @@ impl Builder {
         let (machine, _) = StateMachine::new(applier, Arc::clone(&state), answers, metrics.clone()).unwrap();
         let timing = crate::raft::base::timing::Timing::new(&crate::config::Config::default());
         let voting = super::voting::Voting::new(log.clone(), timing).unwrap();
-        Storage { folder, log: LogStore { log, observed: Arc::default(), voting }, machine, state, metrics }
+        let log = LogStore { log, observed: Arc::default(), voting, disk_work: state.disk_work.clone() };
+        Storage { folder, log, machine, state, metrics }
     }
 }
 

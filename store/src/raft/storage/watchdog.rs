@@ -58,7 +58,7 @@ pub(crate) async fn watch_engine(state: Arc<StateDir>, abort: End, shutdown: Can
     }
 }
 
-fn end(reason: &str, abort: &End, shutdown: &CancellationToken) {
+pub(crate) fn end(reason: &str, abort: &End, shutdown: &CancellationToken) {
     if shutdown.is_cancelled() {
         return;
     }

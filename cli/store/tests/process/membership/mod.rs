@@ -8,6 +8,7 @@ mod harness;
 mod joining;
 mod requests;
 mod sick;
+mod transfers;
 
 crate::flags::scenarios! {
     joining::without_a_quorum => "wait-cluster-ready-timeout";

@@ -6,6 +6,7 @@ mod priority;
 mod rule;
 #[cfg(test)]
 mod rule_test;
+pub(crate) mod standstill;
 pub(crate) mod survey;
 
 use std::sync::{Mutex, MutexGuard};
@@ -31,6 +32,7 @@ struct State {
     vitals: Vitals,
     /// Only while this member leads.
     is_unreachable: bool,
+    core_stands_still: bool,
     /// The entries that a leader last reported as applied.
     leader_applied: u64,
     priority: u32,

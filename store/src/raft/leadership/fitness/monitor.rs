@@ -105,8 +105,9 @@ async fn keep_sampling(leadership: &Leadership, sources: &Sources, report: &mut 
         let applied = leadership.replica.applied();
         let trails = leadership.live_leader().is_some() && leadership.fitness.state().leader_applied > applied;
         // A member whose log takes no more entries does not learn that they are committed.
-        let has_work = leadership.replica.is_committed(applied)
-            || (trails && (leadership.is_left_behind() || lacks_space || sync.stalled > election));
+        let takes_none = lacks_space || sync.stalled > election || leadership.fitness.state().core_stands_still;
+        let has_work =
+            leadership.replica.is_committed(applied) || (trails && (leadership.is_left_behind() || takes_none));
         let (apply, waited) =
             applies.sample(applied, has_work, leadership.replica.time_for_deletes(), passed, election);
         let vitals = Vitals { sync, apply, lacks_space, is_unreadable: sources.state.engine().is_unreadable() };
@@ -134,7 +135,8 @@ fn publish(leadership: &Leadership, vitals: Vitals, is_left_behind: bool) -> Opt
     fitness.state().vitals = vitals;
     let unreachable = (leads && fitness.state().is_unreachable).then_some(Problem::Unreachable);
     let no_quorum = (leads && !leadership.leads_quorum()).then_some(Problem::NoQuorum);
-    let problem = vitals.problem(leadership.replica.timing.election).max(unreachable).max(no_quorum);
+    let core = fitness.state().core_stands_still.then_some(Problem::Core);
+    let problem = vitals.problem(leadership.replica.timing.election).max(unreachable).max(no_quorum).max(core);
     let has_changed = fitness.problem.send_if_modified(|known| std::mem::replace(known, problem) != problem);
     // Every leader begins without a quorum; `leader` logs its loss.
     if let Some(reason) = problem.filter(|problem| has_changed && *problem != Problem::NoQuorum) {

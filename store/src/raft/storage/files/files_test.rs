@@ -36,6 +36,7 @@ fn filled() -> (StateDir, TempDir) {
     // An open snapshot keeps RocksDB from removing the rows.
     std::mem::forget(state.engine().shared_snapshot());
     mvcc.finish_compaction().unwrap();
+    state.engine().flush().unwrap();
     (state, directory)
 }
 
@@ -57,7 +58,7 @@ fn transfer(
     to: &StateDir,
     link: impl FnOnce(&mut Vec<FilePiece>),
 ) -> (Result<Generation, Rejection>, u64) {
-    let (checkpoint, mut pieces) = (Checkpoint::of(from).unwrap(), Vec::new());
+    let (checkpoint, mut pieces) = (Checkpoint::of(from, APPLIED).unwrap(), Vec::new());
     let parts = Parts::prepare(to, checkpoint.files().to_vec()).unwrap();
     let mut send = |piece| {
         pieces.push(piece);
@@ -148,7 +149,7 @@ fn a_state_that_is_incomplete_or_too_old_is_rejected() {
 #[test]
 fn a_full_disk_gets_its_space_back() {
     let ((from, _sender), (to, _receiver)) = (filled(), empty());
-    for file in Checkpoint::of(&from).unwrap().files() {
+    for file in Checkpoint::of(&from, APPLIED).unwrap().files() {
         fs::create_dir(to.incoming()).unwrap();
         std::os::unix::fs::symlink("/dev/full", to.incoming().join(&file.name)).unwrap();
         assert!(matches!(transfer(&from, &to, |_| {}).0, Err(Rejection::NoSpace(_))) && !to.incoming().exists());

@@ -8,6 +8,8 @@ use fairlead_proto::peer::{FilePiece, HeldFile, OfferedFile};
 use tempfile::TempDir;
 
 use super::{PIECE_BYTES, checksum, is_needed};
+use crate::apply::meta;
+use crate::engine::Family;
 use crate::raft::storage::state_dir::StateDir;
 
 /// Hard links to the state's files. Dropping it removes them, which blocks.
@@ -18,11 +20,19 @@ pub(crate) struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// Flushes the state, and links its files.
-    pub(crate) fn of(state: &StateDir) -> io::Result<Checkpoint> {
+    /// Links the files of a state that has applied at least `applied_min` entries.
+    ///
+    /// The last flush normally covers them, and the log has the rest. Another flush would add table files at each failed attempt.
+    pub(crate) fn of(state: &StateDir, applied_min: u64) -> io::Result<Checkpoint> {
+        let engine = state.engine();
+        let durable = engine.get_durable(Family::Meta, meta::APPLIED).map_err(io::Error::other)?;
+        let durable = durable.map(meta::decode_applied).transpose().map_err(io::Error::other)?;
+        if durable.is_none_or(|(_, index)| index + 1 < applied_min) {
+            engine.flush().map_err(io::Error::other)?;
+        }
         let parent = state.outgoing()?;
         let (directory, mut files) = (parent.path().join("files"), Vec::new());
-        state.engine().checkpoint(&directory).map_err(io::Error::other)?;
+        engine.checkpoint_durable(&directory).map_err(io::Error::other)?;
         for entry in fs::read_dir(&directory)? {
             let entry = entry?;
             if let Some(name) = entry.file_name().into_string().ok().filter(|name| is_needed(name)) {
