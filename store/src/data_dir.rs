@@ -13,6 +13,7 @@
 //! Promises: the directory of another member of this cluster, an etcd directory, and a log that has gone missing are refused
 //! with the reason. What is on disk wins over the bootstrap flags; a difference is logged.
 
+pub(crate) mod disks;
 pub(crate) mod identity;
 pub(crate) mod log_dir;
 mod occupant;
@@ -28,6 +29,7 @@ use crate::config::{Config, Invalid};
 pub(crate) use crate::files::is_present;
 use crate::member::{cluster_id, member_id};
 
+pub use disks::{UNUSED_WAL_DISK_ADVICE, unused_wal_disk};
 pub use occupant::{Occupant, has_log, occupant};
 use problem::{Part, Problem};
 
@@ -170,11 +172,19 @@ impl DataDir {
         let member = root.join("member");
         let refused = |reason: String, remedy| Error::Refused { path: root.clone(), reason, remedy };
         let etcd_database = member.join("snap").join("db");
-        if member.join("wal").exists() && !is_present(&etcd_database) {
+        let unused_disk = unused_wal_disk(root);
+        if let Some(path) = unused_disk.as_ref().filter(|_| config.wal_dir.is_none()) {
+            tracing::warn!(target: "store", path = %path.display(), advice = UNUSED_WAL_DISK_ADVICE, "the raft log is not on the disk that had etcd's WAL");
+        }
+        // An empty mount point stays when its disk has gone.
+        let has_wal = member.join("wal").exists()
+            && unused_disk.is_none()
+            && (!is_ours(&member) || has_entries(&member.join("wal")));
+        if has_wal && !is_present(&etcd_database) {
             let reason = format!("it contains an etcd member whose {} is missing", etcd_database.display());
             return Err(refused(reason, "put that file back to import the member, or specify an empty directory"));
         }
-        if member.join("wal").exists() || (etcd_database.exists() && !is_ours(&member)) {
+        if has_wal || (etcd_database.exists() && !is_ours(&member)) {
             let remedy = "start the store on it to import it, or specify an empty directory";
             return Err(refused("it contains an etcd member".to_owned(), remedy));
         }
@@ -362,6 +372,10 @@ pub(crate) fn make(path: &Path) -> Result<(), Error> {
 /// Whether `member` has, or may have, files of a Fairlead member.
 pub(crate) fn is_ours(member: &Path) -> bool {
     is_present(&member.join(identity::NAME)) || is_present(&member.join("state"))
+}
+
+fn has_entries(directory: &Path) -> bool {
+    !fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_none())
 }
 
 /// OWNER and subdirectories, such as `lost+found`, are no part of a log.

@@ -113,11 +113,12 @@ pub(crate) async fn restore(data: &DataDir, options: &ServerOptions, executable:
     Ok(())
 }
 
-/// Whether `store` or its `member` is a link or a mount point, so that a new directory would be on another disk.
+/// Whether `store`, its `member` or a part of that is a link or a mount point, so that a new directory would be on another disk.
 fn is_on_own_disk(store: &Path) -> bool {
     let device = |path: &Path| path.metadata().ok().map(|it| it.dev());
     let is_apart = |path: &Path| path.is_dir() && (path.is_symlink() || device(path) != device(&path.join("..")));
-    is_apart(store) || is_apart(&store.join("member"))
+    is_apart(store)
+        || ["member", "member/log", "member/snap", "member/state"].iter().any(|it| is_apart(&store.join(it)))
 }
 
 fn exchange(data: &DataDir, staged: &str, now: i64) -> Result<()> {

@@ -126,7 +126,7 @@ impl Change {
         matches!(self.operation, Some(Operation::Login(_)))
     }
 
-    pub(super) fn identity(&self) -> Option<Identity> {
+    pub(crate) fn identity(&self) -> Option<Identity> {
         self.header.as_ref().map(|header| Identity { name: header.user.clone(), revision: header.revision })
     }
 }

@@ -2,16 +2,14 @@
 //!
 //! Our rules differ from etcd's in a few places. An entry that meets such a difference is rewritten. One that etcd's patch releases
 //! treat differently is an error, because no file shows which of them ran.
-//! Does not: know the keys of leases. A Txn needs permission for those, as in current releases of etcd.
+//! Does not: judge writes, which also depend on alarms and leases.
 
 use std::sync::Arc;
 
 use fairlead_proto::served::etcdserverpb as pb;
-use pb::request_op::Request;
 
 use super::rules::{self, Update};
 use super::{Access, Change, Error, Identity, Operation, State};
-use crate::command::Command;
 use crate::engine::{Batch, Snapshot};
 
 /// etcd sorts a role's permissions by key alone. Go's sort keeps the order of equal ones only up to this length.
@@ -20,7 +18,7 @@ const STABLE_PERMISSIONS_MAX: usize = 12;
 /// An entry whose effect depends on etcd's patch release, or on how it was built.
 #[derive(Debug, thiserror::Error)]
 #[error("it has {0}, which some releases of etcd accept and others reject or apply differently")]
-pub(crate) struct Undecidable(&'static str);
+pub(crate) struct Undecidable(pub(crate) &'static str);
 
 /// Users and roles after the entries that have been converted.
 #[derive(Default)]
@@ -32,7 +30,7 @@ impl EtcdLog {
         State::load(snapshot).map(|state| EtcdLog(Arc::new(state)))
     }
 
-    fn access(&self, identity: Option<Identity>) -> Access {
+    pub(crate) fn access(&self, identity: Option<Identity>) -> Access {
         Access::new(Arc::clone(&self.0), identity)
     }
 
@@ -71,34 +69,11 @@ impl EtcdLog {
             && on_key.any(|it| it.range_end == new.range_end && it.perm_type != new.perm_type)
     }
 
-    /// The auth revision under which we decide about `command` as etcd did under `revision`.
-    pub(crate) fn revision_for(&self, user: &str, revision: u64, command: &Command) -> Result<u64, Undecidable> {
-        if !self.0.enabled {
-            return Ok(revision);
-        }
+    /// The auth revision under which we decide about a write as etcd did under `revision`.
+    pub(crate) fn revision_for(&self, revision: u64) -> u64 {
         // etcd lets a token from before a restore write.
-        let revision = revision.min(self.0.revision);
-        let access = self.access(Some(Identity { name: user.to_owned().into(), revision }));
-        match command {
-            Command::Txn(txn) if access.txn(txn).is_err() && access.txn(&always_checked(txn)).is_ok() => {
-                Err(Undecidable("a Txn whose user lacks the permission for a nested Txn or for a put's prev_kv"))
-            }
-            _ => Ok(revision),
-        }
+        if self.0.enabled { revision.min(self.0.revision) } else { revision }
     }
-}
-
-/// The part of a Txn whose permissions every release of etcd checks.
-fn always_checked(txn: &pb::TxnRequest) -> pb::TxnRequest {
-    let checked = |op: &pb::RequestOp| match op.request.as_ref()? {
-        Request::RequestTxn(_) => None,
-        Request::RequestPut(put) => Some(Request::RequestPut(pb::PutRequest { prev_kv: false, ..put.clone() })),
-        other => Some(other.clone()),
-    };
-    let branch = |ops: &[pb::RequestOp]| {
-        ops.iter().filter_map(checked).map(|request| pb::RequestOp { request: Some(request) }).collect()
-    };
-    pb::TxnRequest { compare: txn.compare.clone(), success: branch(&txn.success), failure: branch(&txn.failure) }
 }
 
 #[cfg(test)]
@@ -164,22 +139,9 @@ mod tests {
     }
 
     #[test]
-    fn writes_get_a_revision_that_we_accept_unless_etcds_releases_disagree() {
+    fn a_token_from_before_a_restore_gets_the_current_revision() {
         let log = enabled();
-        let put = |key: &'static str, prev_kv| pb::PutRequest { key: key.into(), prev_kv, ..Default::default() };
-        let txn =
-            |request| pb::TxnRequest { success: vec![pb::RequestOp { request: Some(request) }], ..Default::default() };
-        let (now, plain) = (log.0.revision, Command::Put(put("a", false)));
-        assert_eq!([0, now - 1, now + 5].map(|it| log.revision_for("u", it, &plain).unwrap()), [0, now - 1, now]);
-        for (request, is_decided) in [
-            (Request::RequestPut(put("z", false)), true),
-            (Request::RequestPut(put("a", true)), true),
-            (Request::RequestPut(put("a1", true)), false),
-            (Request::RequestTxn(txn(Request::RequestPut(put("a1", false)))), true),
-            (Request::RequestTxn(txn(Request::RequestPut(put("z", false)))), false),
-        ] {
-            let command = Command::Txn(txn(request));
-            assert_eq!(log.revision_for("u", now, &command).is_ok(), is_decided, "{command:?}");
-        }
+        let now = log.0.revision;
+        assert_eq!([0, now - 1, now + 5].map(|it| log.revision_for(it)), [0, now - 1, now]);
     }
 }

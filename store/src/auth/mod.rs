@@ -36,7 +36,7 @@ pub(crate) use access::{Access, Identity};
 pub(crate) use change::{Change, Login, Operation};
 pub(crate) use credentials::Credentials;
 pub(crate) use error::Error;
-pub(crate) use etcd_log::EtcdLog;
+pub(crate) use etcd_log::{EtcdLog, Undecidable};
 pub use settings::Settings;
 pub(crate) use state::State;
 pub(crate) use tokens::Secret;

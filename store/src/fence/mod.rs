@@ -9,6 +9,7 @@
 
 #[cfg(test)]
 mod fence_test;
+pub(crate) mod settings;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -17,6 +18,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::engine::{self, Family, Snapshot};
+
+pub use settings::{EtcdSettings, RELEASES_PARAMETER, SettingsSource};
 
 /// On a client port, for root: GET returns the [`Report`], PUT sets the fence first, and DELETE cancels it first.
 pub const PATH: &str = "/fairlead/fence";
@@ -50,6 +53,9 @@ pub struct Report {
     pub obstacle: Option<String>,
     /// etcd's directory for this generation, once it is complete.
     pub prepared: Option<Prepared>,
+    /// For each release that the request names. Empty from a member that cannot tell.
+    #[serde(default)]
+    pub etcd_settings: Vec<EtcdSettings>,
 }
 
 /// What a prepared directory holds. It is equal on all members.

@@ -1,8 +1,10 @@
 //! Converts the entries of etcd's log into ours, one for one.
 //!
 //! The result depends only on the entry, on the members, users and roles before it, and on settings that are equal across a cluster.
-//! So two members whose logs agreed under etcd have logs that agree here.
+//! So two members whose logs agreed under etcd have logs that agree here. An entry that etcd may have applied differently is an
+//! error, unless it is known to have had no effect.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -15,8 +17,10 @@ use serde::{Deserialize, Serialize};
 use super::Error;
 use super::backend::Backend;
 use super::buckets::Member;
+use super::doubts::Doubts;
 use super::roster::{Roster, parse_json};
 use crate::apply::{self, BatchId, Command, Proposal};
+use crate::engine::Engine;
 use crate::raft::seed;
 use crate::{auth, lease};
 
@@ -25,6 +29,8 @@ const NO_PROPOSER: BatchId = BatchId { member: 0, boot: 0, batch: 0 };
 
 /// The fields of `InternalRaftRequest` that change users or roles.
 const AUTH_FIELDS: [u32; 11] = [1000, 1011, 1100, 1101, 1103, 1104, 1105, 1200, 1201, 1203, 1204];
+
+const ALARM_FIELD: u32 = 10;
 
 /// Its other fields, up to etcd 3.8.
 const OTHER_FIELDS: [u32; 22] =
@@ -98,7 +104,12 @@ pub(super) struct Converter {
     /// etcd raises a shorter TTL to this when it applies a grant; we do so before we propose it.
     pub(super) ttl_min: i64,
     #[serde(skip)]
-    pub(super) auth: auth::EtcdLog,
+    auth: auth::EtcdLog,
+    #[serde(default)]
+    pub(super) doubts: Doubts,
+    /// The entries that are still to be converted, up to this index, have changed no key, user or role in etcd.
+    #[serde(skip)]
+    pub(super) without_effect_until: u64,
     /// etcd's cluster version after the last entry.
     pub(super) cluster_version: String,
     /// Whether etcd 3.5 or later has written the database. In a cluster of version 3.4, it applies entries by its own rules.
@@ -124,17 +135,38 @@ impl Converter {
         })
     }
 
+    /// Continues from the users, roles, alarms and leases in `engine`, which has the effects of all entries so far.
+    pub(super) fn load(&mut self, engine: &Arc<dyn Engine>) -> Result<(), Error> {
+        self.auth = auth::EtcdLog::load(&*engine.snapshot()).map_err(Error::Invalid)?;
+        self.doubts.rebase(engine)
+    }
+
+    /// Whether `entry` raises or clears an alarm.
+    pub(super) fn changes_alarms(entry: &Entry) -> bool {
+        let is_alarm = |field| field == ALARM_FIELD;
+        if entry.kind != raftpb::ENTRY_NORMAL || !matches!(find_field(&entry.data, &is_alarm), Ok(Some(_))) {
+            return false;
+        }
+        let alarm = Request::decode(entry.data.clone()).ok().and_then(|request| request.alarm);
+        alarm.is_some_and(|alarm| alarm.action() != pb::alarm_request::AlarmAction::Get)
+    }
+
     /// Whether `entry` may change the members, users or roles, and with them how later entries are converted.
     pub(super) fn reconfigures(entry: &Entry) -> bool {
         let is_auth = |field| AUTH_FIELDS.contains(&field);
         entry.kind != raftpb::ENTRY_NORMAL || !matches!(find_field(&entry.data, &is_auth), Ok(None))
     }
 
-    /// Like [`Converter::convert`], for an earlier entry. Neither it nor one since may reconfigure.
+    /// Like [`Converter::convert`], for an earlier entry. Neither it nor one since may reconfigure, or be during an alarm.
     pub(super) fn convert_earlier(&self, entry: &Entry) -> Result<Bytes, Error> {
         // On a converter of its own, because later publications have replaced this entry's.
         let request = Converter::default().request(entry)?;
-        Ok(payload(request.map(|it| self.proposal(it)).transpose().map_err(invalid(entry))?.flatten()))
+        let Some(write) = request.map(|it| self.write(it)).transpose().map_err(invalid(entry))?.flatten() else {
+            return Ok(seed::blank_entry());
+        };
+        // The leases and the revisions of that time are not known.
+        Doubts::default().check(&write.access(&self.auth), &write.command).map_err(invalid(entry))?;
+        Ok(payload(write.into()))
     }
 
     /// Follows an entry whose effect is in the database already. A learner among the database's members, `stored`, was
@@ -171,11 +203,31 @@ impl Converter {
         }
         let Some(request) = self.request(entry)? else { return Ok(seed::blank_entry()) };
         let is_3_4 = !self.is_from_3_5_on && self.cluster_version.starts_with("3.4.");
+        let is_without_effect = entry.index <= self.without_effect_until;
         let proposal = match auth::Change::from_etcd(entry.data.clone(), is_3_4).map_err(invalid(entry))? {
-            Some(change) => Some(Proposal::Auth(self.auth.change(change).map_err(invalid(entry))?)),
-            None => self.proposal(request).map_err(invalid(entry))?,
+            Some(change) => self.follow_change(change),
+            None => match self.write(request).map_err(invalid(entry))? {
+                Some(write) => self.follow_write(write, is_without_effect),
+                None => return Ok(seed::blank_entry()),
+            },
         };
-        Ok(payload(proposal))
+        match proposal {
+            Ok(proposal) => Ok(payload(proposal)),
+            Err(_) if is_without_effect => Ok(seed::blank_entry()),
+            Err(doubt) => Err(invalid(entry)(doubt)),
+        }
+    }
+
+    fn follow_change(&mut self, change: auth::Change) -> Result<Proposal, auth::Undecidable> {
+        self.doubts.check_administration(&self.auth.access(change.identity()))?;
+        self.auth.change(change).map(Proposal::Auth)
+    }
+
+    fn follow_write(&mut self, write: Write, is_without_effect: bool) -> Result<Proposal, auth::Undecidable> {
+        let access = write.access(&self.auth);
+        self.doubts.check(&access, &write.command)?;
+        self.doubts.note(&write.command, !is_without_effect && access.command(&write.command).is_ok());
+        Ok(write.into())
     }
 
     /// The entry's request, unless it is of the v2 API. Notes published attributes and the cluster version.
@@ -205,7 +257,7 @@ impl Converter {
         Ok(Some(request))
     }
 
-    fn proposal(&self, request: Request) -> Result<Option<Proposal>, Box<dyn std::error::Error>> {
+    fn write(&self, request: Request) -> Result<Option<Write>, Box<dyn std::error::Error>> {
         let Request { header, put, delete_range, txn, compaction, lease_grant, lease_revoke, alarm, .. } = request;
         let grant = lease_grant.filter(|grant| grant.id != 0 && grant.ttl <= lease::TTL_MAX);
         let grant = grant.map(|grant| pb::LeaseGrantRequest { ttl: grant.ttl.max(self.ttl_min), ..grant });
@@ -220,15 +272,35 @@ impl Converter {
         ];
         let Header { user, auth_revision } = header.unwrap_or_default();
         let Some(command) = checked.into_iter().flatten().next() else {
-            return Ok(unchecked.into_iter().flatten().next().map(Proposal::Command));
+            let command = unchecked.into_iter().flatten().next();
+            return Ok(command.map(|command| Write { user: String::new(), revision: 0, command }));
         };
-        let revision = self.auth.revision_for(&user, auth_revision, &command)?;
-        Ok(Some(Proposal::on_behalf(user, revision, command)))
+        Ok(Some(Write { user, revision: self.auth.revision_for(auth_revision), command }))
     }
 }
 
-fn payload(proposal: Option<Proposal>) -> Bytes {
-    let Some(proposal) = proposal else { return seed::blank_entry() };
+/// A command, and the user and auth revision under which we apply it.
+struct Write {
+    user: String,
+    revision: u64,
+    command: Command,
+}
+
+impl Write {
+    fn access(&self, log: &auth::EtcdLog) -> auth::Access {
+        log.access(
+            (self.revision != 0).then(|| auth::Identity { name: self.user.clone().into(), revision: self.revision }),
+        )
+    }
+}
+
+impl From<Write> for Proposal {
+    fn from(write: Write) -> Proposal {
+        Proposal::on_behalf(write.user, write.revision, write.command)
+    }
+}
+
+fn payload(proposal: Proposal) -> Bytes {
     let mut payload = BytesMut::new();
     apply::encode_header(NO_PROPOSER, 1, &mut payload);
     proposal.encode(&mut payload);

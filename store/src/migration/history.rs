@@ -1,7 +1,7 @@
 //! The entries before the imported state that our log keeps, so that a member that lags catches up without a snapshot.
 //!
 //! An entry is converted with the members, users and roles of its time. Only those of the state are known, so the history
-//! begins after their last change.
+//! begins after their last change. It has no entry that a member which catches up might apply differently than etcd did.
 
 use std::collections::VecDeque;
 
@@ -29,6 +29,7 @@ pub(super) struct History<'a> {
 pub(super) fn read<'a>(source: &'a Source, converter: &Converter, bytes_max: u64) -> Result<History<'a>, Error> {
     let applied = source.applied.index;
     let first = source.wal.first_without_gap(applied).filter(|_| source.has_tail);
+    let first = if converter.doubts.has_alarm() || may_have_had_alarm(source)? { None } else { first };
     let before = first.map_or(applied, |first| (first - 1).max(applied.saturating_sub(ENTRIES_MAX)));
     let (mut tail, mut earlier, mut bytes) = (source.wal.entries_after(before)?, VecDeque::new(), 0);
     for entry in tail.by_ref().take((applied - before) as usize) {
@@ -46,11 +47,23 @@ pub(super) fn read<'a>(source: &'a Source, converter: &Converter, bytes_max: u64
         let id = LogId { term: entry.term, index: entry.index - 1 };
         purged = Some(id);
         // The oldest one only says where the log begins.
-        if earlier.is_empty() || Converter::reconfigures(&entry) {
+        if earlier.is_empty() || Converter::reconfigures(&entry) || Converter::changes_alarms(&entry) {
             break;
         }
         let Ok(payload) = converter.convert_earlier(&entry) else { break };
         entries.push_front(log::Entry { id, payload });
     }
     Ok(History { purged, entries, tail })
+}
+
+/// etcd 3.4 saves a change of the alarms without its index, so its database may lack an alarm that was active at that index.
+fn may_have_had_alarm(source: &Source) -> Result<bool, Error> {
+    if source.has_tail && source.backend.term == 0 {
+        for entry in source.wal.entries_after(source.applied.index)? {
+            if Converter::changes_alarms(&entry?) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }

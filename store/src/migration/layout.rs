@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use super::Error;
 use super::source::about;
-use crate::data_dir::{is_ours, is_present};
+use crate::data_dir::{disks, is_ours, is_present};
 
 /// etcd exits if its data directory has an entry of this name beside `member`, or a file of this name alone.
 const GUARD: &str = "proxy";
@@ -68,9 +68,10 @@ impl Layout {
         self.wal_dir.as_ref().map_or_else(|| self.staged.join("log"), |directory| directory.join("importing"))
     }
 
-    /// Rejects what the renames would trip over, and creates empty staging directories.
-    pub(super) fn prepare(&self) -> Result<(), Error> {
-        let mut originals = vec![self.original.clone()];
+    /// Rejects what the renames would trip over, or would move to another disk.
+    pub(super) fn check(&self) -> Result<(), Error> {
+        disks::require_movable_member(&self.root, self.wal_dir.as_deref())?;
+        disks::require_plain(&self.staged)?;
         if let Some(directory) = self.wal_dir.as_ref().filter(|directory| is_present(directory)) {
             if directory.canonicalize()?.starts_with(self.member.canonicalize()?) {
                 let (directory, default) = (directory.display(), self.member.join("wal"));
@@ -82,8 +83,14 @@ impl Layout {
                 let problem = format!("{} is part of a Fairlead log", log.display());
                 return Err(Error::Invalid(format!("{problem}; move that log away, or specify another --wal-dir")));
             }
-            originals.push(directory.join(ORIGINAL_WAL));
         }
+        Ok(())
+    }
+
+    /// Creates empty staging directories.
+    pub(super) fn prepare(&self) -> Result<(), Error> {
+        let mut originals = vec![self.original.clone()];
+        originals.extend(self.wal_dir.iter().map(|directory| directory.join(ORIGINAL_WAL)));
         self.discard()?;
         // Before anything is staged: beside a staged member, `member.etcd` means that the import is committed.
         originals.iter().filter(|path| is_present(path)).try_for_each(|path| set_aside(path))?;
@@ -242,6 +249,6 @@ mod tests {
 
         create(&layout.member).unwrap();
         fs::write(root.path().join("wal/0.log"), "").unwrap();
-        assert!(layout.prepare().unwrap_err().to_string().contains("0.log is part of a Fairlead log"));
+        assert!(layout.check().unwrap_err().to_string().contains("0.log is part of a Fairlead log"));
     }
 }

@@ -12,6 +12,7 @@ mod backend;
 pub(crate) mod backup_file;
 mod buckets;
 mod directory;
+mod doubts;
 mod entries;
 mod export;
 mod history;
@@ -25,6 +26,8 @@ mod roster;
 mod source;
 pub(crate) mod staged;
 
+#[cfg(test)]
+mod doubts_test;
 #[cfg(test)]
 mod replica_test;
 #[cfg(test)]

@@ -32,7 +32,7 @@ use crate::log::{self, LogId};
 use crate::member::version;
 use crate::mvcc::{self, Hashed, Mvcc, Ranged};
 use crate::raft::offline::{Content, content};
-use crate::{auth, lease, meta, raft};
+use crate::{lease, meta, raft};
 
 /// The key of [`Record`] in `Family::Meta`.
 pub(super) const RECORD: &[u8] = b"etcd-replica";
@@ -271,7 +271,7 @@ impl Replica {
             )));
         }
         let Record::<Converter> { mut converter, provenance, .. } = serde_json::from_slice(&json).map_err(storage)?;
-        converter.auth = auth::EtcdLog::load(&*engine.snapshot()).map_err(ReplicaError::Storage)?;
+        converter.load(&engine).map_err(storage)?;
         let applied = meta::applied(&*engine.snapshot()).map_err(storage)?;
         let applied = applied.map_or(Position::default(), |(term, index)| Position { index: index + 1, term });
         let (mvcc, applier) = offline_applier(&engine).map_err(storage)?;
@@ -303,30 +303,31 @@ impl Replica {
     /// the converter is saved with the batch. The members are only in the converter: no request depends on them.
     fn apply_group(&mut self, entries: &[Entry]) -> Result<usize, ReplicaError> {
         self.has_failed = true;
-        let (mut applying, mut last, mut bytes, mut taken) = (self.applier.begin(), self.applied, 0, Ok(0));
+        let (mut applying, mut last, mut bytes, mut taken) = (self.applier.begin(), self.applied, 0, 0);
         for entry in entries {
             let converted = match convert(&mut self.converter, &mut self.provenance, entry, last) {
                 Ok(converted) => converted,
+                // A doubt about what the entries before it have done ends when they are applied.
+                Err(_) if taken > 0 => break,
                 Err(error) => {
-                    taken = Err(error);
-                    break;
+                    self.has_failed = false;
+                    return Err(error);
                 }
             };
             if let Content::Commands(commands) = content(&converted).map_err(storage)? {
                 applying.without_replies(converted.id.term, converted.id.index, commands).map_err(storage)?;
             }
             (last, bytes) = (Position { index: entry.index, term: entry.term }, bytes + entry.data.len() + 64);
-            taken = taken.map(|count| count + 1);
+            taken += 1;
             if bytes >= GROUP_BYTES || applying.is_full() {
                 break;
             }
         }
-        if last.index > self.applied.index {
-            applying.members().1.put(Family::Meta, RECORD, record(&self.converter, self.provenance)?);
-            applying.write(last.term, last.index - 1, &mut || false).map_err(storage)?;
-        }
+        applying.members().1.put(Family::Meta, RECORD, record(&self.converter, self.provenance)?);
+        applying.write(last.term, last.index - 1, &mut || false).map_err(storage)?;
+        self.converter.doubts.rebase(&self.engine).map_err(storage)?;
         (self.applied, self.has_failed) = (last, false);
-        taken
+        Ok(taken)
     }
 
     /// Frees the rows that etcd's compactions have made unreadable, for about `time`. Returns whether some are left. No read

@@ -4,7 +4,7 @@ pub(crate) mod archive;
 pub(crate) mod backup;
 pub(crate) mod http;
 
-use crate::{auth, member};
+use crate::{auth, fence, member};
 
 /// Settings for [`Store::build_with`](crate::Store::build_with). The defaults are etcd's.
 #[derive(Clone, Debug, Default)]
@@ -18,6 +18,8 @@ pub struct Options {
     pub backup: backup::Settings,
     /// Membership changes and the checks between members.
     pub cluster: member::Settings,
+    /// Tells the way back which settings etcd needs in place of this member's.
+    pub etcd_settings: Option<fence::SettingsSource>,
     /// The gateway, CORS, profiles and traces.
     pub http: http::Settings,
 }

@@ -21,6 +21,7 @@ impl Stopped {
     /// Those of a restore; if a directory is another member's; or if it has had the token of `config`, so that a repeated call
     /// undoes no later write.
     pub fn replace(self, backup: &Path, config: &Config, options: Options) -> io::Result<(Summary, Vec<PathBuf>)> {
+        self.require_replaceable().map_err(|error| io::Error::other(format!("nothing was changed: {error}")))?;
         data_dir::make(&self.data_dir).map_err(failed)?;
         self.require_same_member(config)?;
         self.require_new_token(&config.initial_cluster_token)?;

@@ -8,11 +8,11 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use rustix::fs::{AtFlags, CWD, RenameFlags, StatxAttributes, StatxFlags, renameat_with, statx};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
 use super::{Stopped, failed};
-use crate::data_dir::{self, FORCED, Identity, RESTORING, is_present, log_dir};
+use crate::data_dir::{self, FORCED, Identity, RESTORING, disks, is_present, log_dir};
 use crate::log::salvage::is_log_file;
 
 impl Stopped {
@@ -23,6 +23,7 @@ impl Stopped {
     /// Of the file system. The call can be repeated.
     pub fn set_aside(self, cluster: u64, member: u64, name: &str) -> io::Result<Vec<PathBuf>> {
         self.require_own_log()?;
+        self.require_replaceable()?;
         let suffix = format!("damaged-{}", unix_millis());
         // First, so that the successor never finds the old log.
         let log = self.set_log_aside(&suffix)?;
@@ -34,12 +35,18 @@ impl Stopped {
         Ok(log.into_iter().chain(self.install(&new, &suffix)?).collect())
     }
 
+    /// Checks that a new member can be put on the disks that this one is on.
+    ///
+    /// # Errors
+    /// If a link or a mount point is inside `member`.
+    pub fn require_replaceable(&self) -> io::Result<()> {
+        disks::require_movable_contents(&self.data_dir, self.wal_dir.as_deref())
+    }
+
     /// Where new and old copies of `member` are kept: beside it, or in it if it is a link or a mount point.
     pub(super) fn workplace(&self) -> PathBuf {
         let member = self.data_dir.join("member");
-        let status = statx(CWD, &member, AtFlags::empty(), StatxFlags::empty());
-        let is_mounted = status.is_ok_and(|it| it.stx_attributes.contains(StatxAttributes::MOUNT_ROOT));
-        if is_mounted || (member.is_symlink() && member.is_dir()) { member } else { self.data_dir.clone() }
+        if disks::is_elsewhere(&member) && member.is_dir() { member } else { self.data_dir.clone() }
     }
 
     /// Moves the log in `--wal-dir` to a subdirectory, and returns that.

@@ -18,7 +18,7 @@ use fairlead_etcdfile::wal::{self, Owner, Wal};
 use super::failed;
 use super::set_aside::{exchange, move_entries};
 use crate::apply::{Proposal, decode_header};
-use crate::data_dir::{self, ETCD_GUARD, is_ours, is_present, log_dir};
+use crate::data_dir::{self, ETCD_GUARD, disks, is_ours, is_present, log_dir};
 use crate::engine::Engine as _;
 use crate::engine::rocks::RocksEngine;
 use crate::fence::{Fence, Prepared};
@@ -94,6 +94,7 @@ pub fn undo_switch(data_dir: &Path, wal_dir: Option<&Path>, on_step: OnStep<'_>)
     if identity.is_none_or(|stored| stored.identity.incarnation != manifest.incarnation) {
         return refuse(format!("{} does not have the Fairlead member that was switched", kept.display()));
     }
+    disks::require_movable_member(data_dir, wal_dir).or_else(refuse)?;
     data_dir::guard_against_etcd(data_dir);
     switch.give_to_owner(&guard)?;
     sync(data_dir)?;
@@ -166,6 +167,7 @@ impl<'a> Switch<'a> {
             ));
         };
         self.require_same_flags(&manifest)?;
+        disks::require_movable_member(self.data_dir, self.wal_dir).or_else(refuse)?;
         self.require_fenced(&manifest)?;
         if !staged.join("snap/db").is_file() {
             return refuse(format!("{} has no database; delete it and start the member again", staged.display()));

@@ -62,7 +62,9 @@ async fn serve(State(ctx): State<Context>, request: Request) -> Response {
         return (StatusCode::FORBIDDEN, "fairlead: the fence is not served to browsers\n").into_response();
     }
     let gate = Gate::of(&ctx, if wanted.is_some() { Rule::Root } else { Rule::RootLocal }, &request);
-    match respond(ctx, gate, wanted).await {
+    let mut parameters = request.uri().query().unwrap_or_default().split('&').filter_map(|it| it.split_once('='));
+    let releases = parameters.find(|(name, _)| *name == fence::RELEASES_PARAMETER).map_or("", |it| it.1).to_owned();
+    match respond(ctx, gate, wanted, releases).await {
         Ok(report) => Json(report).into_response(),
         Err(status) => {
             let code = match status.code() {
@@ -75,12 +77,12 @@ async fn serve(State(ctx): State<Context>, request: Request) -> Response {
     }
 }
 
-async fn respond(ctx: Context, gate: Option<Gate>, wanted: Option<bool>) -> Result<Report, Status> {
+async fn respond(ctx: Context, gate: Option<Gate>, wanted: Option<bool>, releases: String) -> Result<Report, Status> {
     gate.ok_or_else(|| Status::internal("the route has no authorization"))?.pass().await?;
     if let Some(is_set) = wanted {
         change(&ctx, is_set).await?;
     }
-    simulated::blocking(move || ctx.extras().preparer.report(&ctx)).await.map_err(|_| STOPPED.into())
+    simulated::blocking(move || ctx.extras().preparer.report(&ctx, &releases)).await.map_err(|_| STOPPED.into())
 }
 
 /// Returns once the fence is as wanted, as of a moment during the call.

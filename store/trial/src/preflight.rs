@@ -166,12 +166,17 @@ async fn check_peers(settings: &Settings, dialer: &Dialer, cluster: u64, listed:
         let mut reached = Err("it has no peer URL".into());
         for url in &member.peer_ur_ls {
             if reached.is_err() {
-                reached =
-                    async { dialer.get(url, "/raft/probing").await.and(dialer.members(url, cluster).await) }.await;
+                let probed = dialer.get(url, "/raft/probing").await;
+                reached = dialer.members(url, cluster).await.and(probed).map(|(_, body)| body);
             }
         }
         let failed = |cause| format!("member {:?} does not respond as an etcd peer: {cause}; {advice}", member.name);
-        reached.map_err(|error| failed(with_causes(&*error)))?;
+        let probed = reached.map_err(|error| failed(with_causes(&*error)))?;
+        // A gRPC server responds to every path with status 200.
+        if !serde_json::from_slice::<serde_json::Value>(&probed).is_ok_and(|it| it["OK"] == true) {
+            let name = &member.name;
+            return Err(format!("member {name:?} is not etcd; if it runs Fairlead already, there is nothing to try"));
+        }
     }
     for url in &settings.advertise_peer_urls {
         let failed = |cause| format!("the trial cannot reach itself at {url}: {cause}; {advice}");

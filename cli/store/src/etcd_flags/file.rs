@@ -86,7 +86,7 @@ pub(super) fn parse(
 }
 
 /// Every key inside a block, as a dotted path, with the flag that it sets.
-fn nested_keys() -> impl Iterator<Item = (String, &'static str)> {
+pub(super) fn nested_keys() -> impl Iterator<Item = (String, &'static str)> {
     let tls = BLOCK_KEYS.iter().flat_map(|(key, client, peer)| {
         [(format!("{CLIENT_BLOCK}.{key}"), *client), (format!("{PEER_BLOCK}.{key}"), *peer)]
     });
@@ -234,7 +234,7 @@ mod tests {
     #[test]
     fn an_unknown_key_gets_a_warning_that_names_it() {
         for (line, key, suggestion) in [
-            ("log-output: default", "log-output", "log-outputs"),
+            ("log-outputz: default", "log-outputz", "log-outputs"),
             (
                 "peer-transport-security: {cert-fil: x}",
                 "peer-transport-security.cert-fil",

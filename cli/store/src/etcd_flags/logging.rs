@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fairlead_store::config::Invalid;
 
+use super::notice::Notice;
 use super::settings::Settings;
 use crate::telemetry::Rotation;
 
@@ -56,7 +57,7 @@ impl Logging {
 
     pub(super) fn from_settings(settings: &Settings) -> Result<Logging, Invalid> {
         settings.read("logger", |text| match text {
-            "zap" | "" => Ok(()),
+            "zap" | "capnslog" | "" => Ok(()),
             _ => Err(Invalid::new(
                 format!("unknown logger option {text:?}"),
                 "only the zap logger is supported",
@@ -103,6 +104,18 @@ impl Logging {
             rotate(&mut outputs, settings.read("log-rotation-config-json", rotation)?);
         }
         Ok(Logging { level, format, outputs })
+    }
+}
+
+/// The default logger of etcd 3.4 is accepted, so that its flags start a member.
+pub(super) fn note_old_logger(settings: &mut Settings) {
+    if let Some(origin) = settings.origin("logger").filter(|_| settings.text("logger") == "capnslog") {
+        let reason = "logs have the format of zap, as in etcd 3.5";
+        settings.note(Notice::WithoutEffect {
+            spelt: format!("{}=capnslog", settings.place("logger")),
+            origin,
+            reason,
+        });
     }
 }
 

@@ -15,6 +15,7 @@ mod connection;
 mod defaults;
 mod discovery;
 mod environment;
+mod etcd;
 mod file;
 mod help;
 mod logging;
@@ -35,6 +36,7 @@ use fairlead_store::config::{ClientPolicy, Config, Invalid};
 
 pub(crate) use connection::Connection;
 pub(crate) use discovery::Discovery;
+pub(crate) use etcd::{Launch, Release};
 pub(crate) use help::{usage, usage_with_commands, version};
 pub(crate) use logging::{LogFormat, LogLevel};
 pub use logging::{LogOutput, Logging};
@@ -69,6 +71,8 @@ pub(crate) struct Serve {
     pub(crate) lock_memory: bool,
     /// Whether there is a config file.
     pub(crate) has_file: bool,
+    /// The sources of all this, to be compared with what etcd makes of them.
+    pub(crate) launch: Launch,
     /// Where logs go.
     pub(crate) logging: Logging,
     /// What must be logged once logging works.
@@ -106,14 +110,15 @@ pub(crate) fn parse(
     read_file: impl Fn(&Path) -> std::io::Result<Vec<u8>>,
 ) -> Result<Request, Error> {
     let mut settings = Settings::default();
-    match args::parse(args, &mut settings).map_err(Error::Usage)? {
+    let (args, environment) = (Vec::from_iter(args), Vec::from_iter(environment));
+    match args::parse(args.clone(), &mut settings).map_err(Error::Usage)? {
         args::Asked::Help => return Ok(Request::Help),
         args::Asked::Settings => {}
     }
     if settings.flag("version").map_err(Error::Usage)? {
         return Ok(Request::Version);
     }
-    environment::parse(environment, &mut settings).map_err(Error::Setting)?;
+    environment::parse(environment.clone(), &mut settings).map_err(Error::Setting)?;
     let mut empty_file = None;
     if let Some(path) = settings.path("config-file") {
         let mut file = Settings::default();
@@ -131,8 +136,10 @@ pub(crate) fn parse(
     let discovery = discovery::read(&settings);
     discovery::note_unused(&mut settings);
     defaults::note_retention(&mut settings);
+    logging::note_old_logger(&mut settings);
+    let launch = Launch::new(args, &environment, &settings);
     let (has_file, notices) = (settings.path("config-file").is_some(), settings.into_notices());
-    let serve = Serve { config, options, client_policy, discovery, lock_memory, has_file, logging, notices };
+    let serve = Serve { config, options, client_policy, discovery, lock_memory, has_file, launch, logging, notices };
     Ok(Request::Serve(Box::new(serve)))
 }
 

@@ -37,7 +37,7 @@ pub(crate) const PASSED_OVER: &str = "NOT_IMPORTED";
 const JOINING: [&str; 4] = ["name", "initial-cluster", "initial-advertise-peer-urls", "initial-cluster-state"];
 
 /// The settings that say which cluster a first start founds.
-const FOUNDING: [&str; 8] = [
+pub(super) const FOUNDING: [&str; 8] = [
     "initial-cluster",
     "initial-cluster-state",
     "initial-cluster-token",
@@ -103,6 +103,11 @@ fn class(flag: &Flag) -> Option<Class> {
         name if table::BACKUP.iter().chain(table::MONITORING).any(|it| it.name == name) => return None,
         _ => Class::Other,
     })
+}
+
+/// Whether the setting decides who can reach the member.
+pub(super) fn is_protective(flag: &Flag) -> bool {
+    matches!(class(flag), Some(Class::Listener | Class::Protection)) && flag.name != "self-signed-cert-validity"
 }
 
 enum Verdict {

@@ -403,6 +403,8 @@ const OLD: &[Flag] = &[
     f("proxy-read-timeout", Uint, "0", NO_V2, "v2 proxy"),
     f("debug", Bool, "false", Inert("--log-level replaces it, as in etcd 3.5"), "enable debug logging"),
     f("log-package-levels", Text, "", Inert("--log-level replaces it, as in etcd 3.5"), "levels of etcd's old logger"),
+    f("log-output", Text, "", Inert("--log-outputs replaces it, as in etcd 3.5"), "log destination of etcd 3.4"),
+    f("next-cluster-version-compatible", Bool, "false", Inert("only etcd 3.4 needs it"), "allow a downgrade from 3.5"),
     f("cluster-active-size", Ignored, "", ETCD_IGNORES, "flag of etcd 0.4"),
     f("cluster-remove-delay", Ignored, "", ETCD_IGNORES, "flag of etcd 0.4"),
     f("cluster-sync-interval", Ignored, "", ETCD_IGNORES, "flag of etcd 0.4"),

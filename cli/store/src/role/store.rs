@@ -66,7 +66,9 @@ pub fn flag_error(args: Vec<OsString>) -> Option<String> {
 }
 
 fn run_server(serve: Serve) -> anyhow::Result<u8> {
-    let Serve { config, options, client_policy, discovery, lock_memory, has_file, logging, notices } = serve;
+    let Serve { config, mut options, client_policy, discovery, lock_memory, has_file, launch, logging, notices } =
+        serve;
+    options.etcd_settings = Some(launch.into_source());
     let discovery = match discovery {
         Err(_) if data_dir::has_member(&config.data_dir) => None,
         discovery => discovery?,

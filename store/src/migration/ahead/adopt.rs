@@ -53,6 +53,7 @@ pub(in crate::migration) fn adopt(
     batch.delete(Family::Meta, RECORD);
     engine.write(batch)?;
     fail::fail_point!("import::linked");
+    replica.converter.load(&engine)?;
     let applied = replica.applied();
     let replayed = applied.index - prepared;
     tracing::info!(target: "migration", index = applied.index, replayed, "using the state that was converted ahead");

@@ -100,6 +100,7 @@ pub fn import_ahead(config: &Config, stop: &CancellationToken) -> io::Result<()>
     if owner != rustix::process::geteuid().as_raw() {
         return Err(io::Error::other(format!("{root} belongs to user {owner}; run this as that user")));
     }
+    layout.check().map_err(io::Error::other)?;
     let wal_dir = find_wal(&layout).map_err(io::Error::other)?.0;
     let ahead = Ahead::create(&layout.root).map_err(io::Error::other)?;
     let supervisor = Arc::new(Supervisor { layout, database, ahead, stop: stop.clone(), end: OnceLock::new() });

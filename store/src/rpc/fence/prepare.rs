@@ -7,11 +7,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{fs, io};
 
-use rustix::fs::{Access, AtFlags, CWD, StatxAttributes, StatxFlags};
+use rustix::fs::Access;
 
 use crate::config::Config;
+use crate::data_dir::disks;
 use crate::engine::Snapshot;
-use crate::fence::{Fence, Prepared, Report};
+use crate::fence::settings::RELEASES_MAX;
+use crate::fence::{EtcdSettings, Fence, Prepared, Report};
 use crate::migration::staged::{self, Manifest};
 use crate::migration::{self, EtcdCluster};
 use crate::rpc::Context;
@@ -24,6 +26,10 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Free space that is required beyond the database: etcd allocates two WAL files of 64 MB.
 const HEADROOM_BYTES: u64 = 128 << 20;
+
+/// What etcd's database has beside the keys: for each lease, and for the members, users and roles.
+const LEASE_BYTES: u64 = 64;
+const OTHER_BUCKETS_BYTES: u64 = 128 << 10;
 
 /// A member's directories, and the result of the last attempt.
 #[derive(Debug, Default)]
@@ -66,6 +72,17 @@ async fn attempt(ctx: &Context, preparer: &Arc<Preparer>, wanted: Fence) -> Opti
     }
 }
 
+fn etcd_settings(ctx: &Context, releases: &str) -> Vec<EtcdSettings> {
+    let Some(source) = ctx.extras().options.etcd_settings.as_ref().filter(|_| !releases.is_empty()) else {
+        return Vec::new();
+    };
+    let leases = ctx.leases.ids_by_expiry().len() as u64;
+    let rows = u64::try_from(ctx.mvcc.sizes().in_use).unwrap_or(0) + leases * LEASE_BYTES;
+    // The writer leaves up to an eighth of each leaf unused, and the branches take the rest.
+    let database = rows + rows / 7 + OTHER_BUCKETS_BYTES;
+    releases.split(',').take(RELEASES_MAX).filter_map(|release| (source.0)(release, database)).collect()
+}
+
 impl Preparer {
     pub(crate) fn new(config: &Config, incarnation: u64) -> Preparer {
         let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
@@ -77,8 +94,8 @@ impl Preparer {
         self.outcome.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Blocks.
-    pub(crate) fn report(&self, ctx: &Context) -> Report {
+    /// With the settings for each of `releases`, which are separated by commas. Blocks.
+    pub(crate) fn report(&self, ctx: &Context, releases: &str) -> Report {
         let (fence, status) = (ctx.members.fence().get(), ctx.consensus.status());
         let outcome = self.outcome().clone().filter(|(of, _)| fence.is_set() && *of == fence.generation);
         let (prepared, failure) = match outcome {
@@ -97,6 +114,7 @@ impl Preparer {
             wal_dir: self.wal_dir.as_ref().map(text),
             obstacle: failure,
             prepared,
+            etcd_settings: etcd_settings(ctx, releases),
         }
     }
 
@@ -154,16 +172,14 @@ impl Preparer {
     fn require_fit(&self, ctx: &Context) -> io::Result<()> {
         let (member, root) = (self.data_dir.join("member"), self.data_dir.display());
         let resolve = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
-        let status = rustix::fs::statx(CWD, &member, AtFlags::empty(), StatxFlags::empty());
-        let is_mounted = status.is_ok_and(|it| it.stx_attributes.contains(StatxAttributes::MOUNT_ROOT));
+        disks::require_movable_member(&self.data_dir, self.wal_dir.as_deref())?;
+        disks::require_plain(&self.data_dir.join(staged::NAME))?;
         let device = rustix::fs::statvfs(&self.data_dir)?;
         let (free, size) = (device.f_bavail * device.f_frsize, u64::try_from(ctx.mvcc.sizes().in_use).unwrap_or(0));
         let needed = size + size / 4 + HEADROOM_BYTES;
         let log_device = self.wal_dir.as_ref().map(rustix::fs::statvfs).transpose()?;
         Err(io::Error::other(if ctx.alarms.corrupt() {
             "the CORRUPT alarm is active; repair the member that differs, and disarm it".to_owned()
-        } else if is_mounted || member.is_symlink() {
-            format!("{} is a mount point or a link, so it cannot be exchanged for etcd's", member.display())
         } else if self.wal_dir.as_deref().is_some_and(|log| resolve(log).starts_with(resolve(&member))) {
             format!("--wal-dir is inside {}, so that cannot be exchanged for etcd's", member.display())
         } else if let Err(error) = rustix::fs::access(&self.data_dir, Access::WRITE_OK) {

@@ -10,6 +10,8 @@ use fairlead_store::recovery::directory_flags;
 use http::Method;
 
 use super::remote::{Remote, Seen};
+use super::{Args, settings};
+use crate::etcd_flags::Release;
 use crate::program;
 use crate::role::member::survey::label;
 
@@ -46,8 +48,25 @@ fn require_no_obstacle(seen: &[Seen]) -> Result<()> {
     }
 }
 
-pub(super) async fn fence(mut remote: Remote, is_confirmed: bool) -> Result<()> {
-    let (seen, cluster) = (remote.reports().await.context("nothing was changed")?, remote.survey.cluster_id);
+fn require_same_settings(seen: &[Seen], args: &Args) -> Result<()> {
+    let differences = settings::differences(seen);
+    let other = if args.etcd_version.is_none() {
+        " If only other releases than yours are named, add --etcd-version."
+    } else {
+        ""
+    };
+    ensure!(
+        differences.is_empty() || args.with_printed_settings,
+        "etcd would run differently with the members' own settings:\n{}\nGive etcd the settings that are printed above, and run \
+         this command again with --with-printed-settings.{other}",
+        differences.join("\n")
+    );
+    Ok(())
+}
+
+pub(super) async fn fence(mut remote: Remote, args: &Args) -> Result<()> {
+    let releases = args.etcd_version.as_ref().map_or(&Release::TYPICAL[..], std::slice::from_ref);
+    let (seen, cluster) = (remote.reports(releases).await.context("nothing was changed")?, remote.survey.cluster_id);
     for it in &seen {
         if let Err(reason) = &it.report {
             eprintln!("warning: {} does not respond: {reason}", label(&it.member));
@@ -57,9 +76,11 @@ pub(super) async fn fence(mut remote: Remote, is_confirmed: bool) -> Result<()> 
     ensure!(is_majority(&seen, is_responding), "nothing was changed: no majority of the members responds");
     let newest = seen.iter().filter_map(Seen::reported).max_by_key(|report| report.generation);
     let is_set = newest.is_some_and(|report| report.is_set);
+    settings::show(&seen);
+    // Under the fence, a refusal would only make the pause longer.
     if !is_set {
-        require_no_obstacle(&seen).context("nothing was changed")?;
-        if !is_confirmed {
+        require_no_obstacle(&seen).and_then(|()| require_same_settings(&seen, args)).context("nothing was changed")?;
+        if !args.yes {
             confirm(cluster, &seen)?;
         }
     }
@@ -93,7 +114,7 @@ fn confirm(cluster: u64, seen: &[Seen]) -> Result<()> {
 async fn wait(remote: &mut Remote, generation: u64, expected: &[u64]) -> Result<Vec<Seen>> {
     let (mut progressed, mut printed) = (Instant::now(), Instant::now());
     loop {
-        let seen = remote.reports().await?;
+        let seen = remote.reports(&[]).await?;
         let is_cancelled = seen.iter().filter_map(Seen::reported).any(|report| report.generation > generation);
         ensure!(!is_cancelled, "the fence was cancelled meanwhile");
         require_no_obstacle(&seen)?;
@@ -137,7 +158,7 @@ fn print_steps(seen: &[Seen], generation: u64) -> Result<()> {
     writeln!(out, "Every acknowledged write is in them, up to revision {revision}.\n")?;
     writeln!(
         out,
-        "On each member's machine: stop Fairlead, run the member's line, and start etcd with the same flags."
+        "On each member's machine: stop Fairlead, run the member's line, and start etcd with the settings above."
     )?;
     for it in seen {
         if let Some(report) = it.under(generation).filter(|report| report.prepared.is_some()) {
@@ -161,7 +182,7 @@ fn print_steps(seen: &[Seen], generation: u64) -> Result<()> {
 }
 
 pub(super) async fn cancel(mut remote: Remote) -> Result<()> {
-    let (seen, cluster) = (remote.reports().await.context("nothing was changed")?, remote.survey.cluster_id);
+    let (seen, cluster) = (remote.reports(&[]).await.context("nothing was changed")?, remote.survey.cluster_id);
     let report = remote.change(&seen, Method::DELETE).await.context(
         "cannot confirm that the fence is cancelled. That needs a majority of the members running Fairlead: start them, after \
          `--cancel --data-dir` on those that you have switched",

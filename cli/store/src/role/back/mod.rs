@@ -4,6 +4,7 @@
 
 mod cluster;
 mod remote;
+mod settings;
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -15,6 +16,7 @@ use fairlead_store::recovery::{switch_to_etcd, undo_switch};
 use super::member::etcdctl::Flags;
 use super::member::location::Location;
 use super::process::{exit_code, runtime};
+use crate::etcd_flags::Release;
 use crate::program;
 
 /// The arguments of `back-to-etcd`.
@@ -27,6 +29,12 @@ pub struct Args {
     /// Set the fence without asking.
     #[arg(long, conflicts_with_all = ["cancel", "data_dir"])]
     yes: bool,
+    /// The release of etcd that will run, such as 3.5.21 [default: check the settings for each of 3.4 to 3.7].
+    #[arg(long, value_name = "VERSION", conflicts_with_all = ["cancel", "data_dir"])]
+    etcd_version: Option<Release>,
+    /// etcd will start with the settings that this command prints, so go on although the members' own would not do.
+    #[arg(long, conflicts_with_all = ["cancel", "data_dir"])]
+    with_printed_settings: bool,
     /// Switch this stopped member of a fenced cluster to the directory that it has prepared for etcd.
     #[arg(long, value_name = "DIR", conflicts_with = "endpoints")]
     data_dir: Option<PathBuf>,
@@ -50,7 +58,7 @@ fn on_cluster(args: &Args) -> Result<()> {
         args.connection.connection()?.context("name the cluster by --endpoints, or a stopped member by --data-dir")?;
     runtime("back-to-etcd")?.block_on(async {
         let remote = remote::Remote::open(connection).await?;
-        if args.cancel { cluster::cancel(remote).await } else { cluster::fence(remote, args.yes).await }
+        if args.cancel { cluster::cancel(remote).await } else { cluster::fence(remote, args).await }
     })
 }
 
@@ -66,7 +74,7 @@ fn switch(data_dir: &Path, args: &Args) -> Result<()> {
     }
     let prepared = switch_to_etcd(&data_dir, wal_dir.as_deref(), &mut print)?;
     Ok(print(&format!(
-        "{directory} is etcd's, from revision {} on, in cluster {:x}. Start etcd with this member's flags.",
+        "{directory} is etcd's, from revision {} on, in cluster {:x}. Start etcd with the settings from the first step.",
         prepared.revision, prepared.cluster
     ))?)
 }

@@ -3,11 +3,11 @@
 use anyhow::{Context as _, Result, anyhow, bail};
 use fairlead_etcd_client::pb;
 use fairlead_store::config::Url;
-use fairlead_store::fence::{PATH, Report};
+use fairlead_store::fence::{PATH, RELEASES_PARAMETER, Report};
 use futures::future::join_all;
 use http::{Method, StatusCode};
 
-use crate::etcd_flags::Connection;
+use crate::etcd_flags::{Connection, Release};
 use crate::role::doctor::sampling;
 use crate::role::member::survey::{Survey, label, survey};
 
@@ -61,14 +61,16 @@ impl Remote {
         Ok(())
     }
 
-    /// Asks every member for its report.
-    pub(super) async fn reports(&mut self) -> Result<Vec<Seen>> {
-        let mut responses = self.get_all().await;
+    /// Asks every member for its report, with its settings for each of `releases`.
+    pub(super) async fn reports(&mut self, releases: &[Release]) -> Result<Vec<Seen>> {
+        let releases = Vec::from_iter(releases.iter().map(Release::to_string)).join(",");
+        let path = format!("{PATH}?{RELEASES_PARAMETER}={releases}");
+        let mut responses = self.get_all(&path).await;
         let is_expired =
             |it: &Result<_, Failure>| matches!(it, Err(Failure::Final(text)) if text.contains(INVALID_TOKEN));
         if responses.iter().any(is_expired) {
             self.log_in().await?;
-            responses = self.get_all().await;
+            responses = self.get_all(&path).await;
         }
         let seen = self.survey.members.iter().zip(responses).map(|(it, response)| {
             let report = match response {
@@ -83,13 +85,13 @@ impl Remote {
         seen.collect()
     }
 
-    async fn get_all(&self) -> Vec<Result<(String, Report), Failure>> {
+    async fn get_all(&self, path: &str) -> Vec<Result<(String, Report), Failure>> {
         let get = async |at: usize| {
             let surveyed = &self.survey.members[at];
             let responded = surveyed.status.as_ref().ok().map(|(url, _)| std::slice::from_ref(url));
             let mut failure = Failure::Transient("it has not started".to_owned());
             for url in responded.unwrap_or(&surveyed.member.client_ur_ls) {
-                failure = match self.call(url, Method::GET).await {
+                failure = match self.call(url, Method::GET, path).await {
                     Ok(report) if report.member == surveyed.member.id => return Ok((url.clone(), report)),
                     Ok(_) => Failure::Transient(format!("another member responds at {url}")),
                     Err(failure) => failure,
@@ -109,7 +111,7 @@ impl Remote {
         responding.sort_by_key(|(_, report)| !has_leader(report.member));
         let mut failures = Vec::new();
         for (url, _) in responding {
-            match self.call(url, method.clone()).await {
+            match self.call(url, method.clone(), PATH).await {
                 Ok(report) => return Ok(report),
                 Err(Failure::Transient(reason)) => failures.push(reason),
                 Err(Failure::Final(reason)) => bail!(reason),
@@ -119,11 +121,11 @@ impl Remote {
         Err(anyhow!(failures.join("; ")))
     }
 
-    async fn call(&self, url: &str, method: Method) -> Result<Report, Failure> {
+    async fn call(&self, url: &str, method: Method, path: &str) -> Result<Report, Failure> {
         // A change waits for a read and for a write.
         let limit = self.connection.request_timeout * if method == Method::GET { 1 } else { 3 };
         let connection = Connection { request_timeout: limit, ..self.connection.clone() };
-        let mut request = http::Request::builder().method(method).uri(PATH);
+        let mut request = http::Request::builder().method(method).uri(path);
         if let Some(token) = &self.token {
             request = request.header(http::header::AUTHORIZATION, token);
         }

@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 
+use fairlead_store::data_dir::{UNUSED_WAL_DISK_ADVICE, unused_wal_disk};
 use fairlead_store::integrity::{Kind, Part, Problem};
 
 use super::advice::{self, Advice};
@@ -74,7 +75,11 @@ pub(super) fn check(location: &Location) -> Result<Vec<Check>, Check> {
         Check::new("data", &directory, "this member has never received data")
             .raise(Level::Warn, Advice::new(advice, runbook::LOST_DISK))
     });
-    Ok(checks.into_iter().chain(blank).collect())
+    let unused = unused_wal_disk(&location.data_dir).filter(|_| location.wal_dir.is_none()).map(|path| {
+        Check::new("raft-log", path.display(), "the Raft log is not on this disk, which had etcd's WAL")
+            .raise(Level::Warn, UNUSED_WAL_DISK_ADVICE)
+    });
+    Ok(checks.into_iter().chain(blank).chain(unused).collect())
 }
 
 fn failure(name: &'static str, problem: &Problem, location: &Location) -> Check {

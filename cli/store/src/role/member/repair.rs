@@ -306,6 +306,7 @@ async fn replace_member(
             if path.exists() { format!("; to start over, remove {}", path.display()) } else { format!(". {GIVE_UP}") };
         bail!("nothing was changed: member {} has taken this member's place{advice}", label(started));
     }
+    stopped.iter().try_for_each(Stopped::require_replaceable).context("nothing was changed")?;
     journal
         .save(&location.data_dir)
         .with_context(|| format!("nothing was changed: cannot write {}", path.display()))?;

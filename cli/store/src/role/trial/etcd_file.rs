@@ -1,4 +1,4 @@
-//! Finds the settings of etcd that Fairlead rejects or ignores, by reading etcd's file as a member would.
+//! Finds the settings of etcd that Fairlead rejects, ignores or uses differently, by reading etcd's file as a member would.
 //!
 //! The file is a config file, an environment file of systemd, or a static pod. A member stops at its first error, so the
 //! setting that an error names is left out, and the rest is read again.
@@ -9,6 +9,7 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use fairlead_yaml::Value;
 
+use super::environment_file;
 use crate::etcd_flags::{self, Error, Notice, Request};
 
 const FILE_BYTES_MAX: u64 = 256 << 10;
@@ -32,15 +33,17 @@ impl Findings {
 #[derive(Clone, Copy, PartialEq)]
 enum Form {
     Flags,
-    Variables,
     Yaml,
 }
 
 /// A setting's name as in a flag, and its arguments, its value or its lines.
 type Setting = (String, Vec<String>);
 
-/// Precedes the value of a variable among a pod's flags, none of which is empty.
-const POD_VARIABLE: &str = "";
+/// Precedes the value of a variable among flags, none of which is empty.
+const VARIABLE: &str = "";
+
+/// The variable whose words Debian's unit passes to etcd as flags.
+const FLAGS_VARIABLE: &str = "DAEMON_ARGS";
 
 pub(super) fn check(path: &Path) -> anyhow::Result<Findings> {
     let read = || {
@@ -53,12 +56,16 @@ pub(super) fn check(path: &Path) -> anyhow::Result<Findings> {
 }
 
 fn check_text(text: &str) -> anyhow::Result<Findings> {
-    let (form, mut settings) = split(text)?;
     let mut findings = Findings::default();
+    let (form, mut settings) = split(text, &mut findings.notes)?;
     while findings.rejected.len() < ERRORS_MAX {
         let invalid = match parse(form, &settings) {
             Ok(Request::Serve(serve)) => {
                 findings.notes.extend(serve.notices.iter().filter_map(ignored));
+                let differences = serve.launch.differences_from_every_release(&|path| read(form, &settings, path));
+                findings
+                    .rejected
+                    .extend(differences.iter().map(|it| format!("a setting would change with the move: {it}")));
                 if findings.rejected.is_empty() {
                     findings.notes.push(format!("Fairlead accepts the {} settings in etcd's file", settings.len()));
                 }
@@ -91,33 +98,53 @@ fn ignored(notice: &Notice) -> Option<String> {
 }
 
 fn parse(form: Form, settings: &[Setting]) -> Result<Request, Error> {
-    let parts = || settings.iter().flat_map(|(_, parts)| parts);
     let variable = |(name, value): &Setting| {
         (format!("ETCD_{}", name.to_uppercase().replace('-', "_")).into(), value.concat().into())
     };
-    match form {
-        Form::Flags => {
-            let (variables, flags): (Vec<_>, Vec<_>) = settings.iter().partition(|it| it.1[0] == POD_VARIABLE);
-            let flags = flags.into_iter().flat_map(|it| &it.1).map(Into::into);
-            etcd_flags::parse(flags, variables.into_iter().map(variable), |path| std::fs::read(path))
-        }
-        Form::Variables => etcd_flags::parse([], settings.iter().map(variable), |path| std::fs::read(path)),
-        Form::Yaml => {
-            let text: String = parts().map(|line| format!("{line}\n")).collect();
-            etcd_flags::parse(["--config-file=etcd's file".into()], [], |_| Ok(text.clone().into_bytes()))
-        }
+    let (variables, flags): (Vec<_>, Vec<_>) = match form {
+        Form::Flags => settings.iter().partition(|it| it.1[0] == VARIABLE),
+        Form::Yaml => Default::default(),
+    };
+    let flags = flags.into_iter().flat_map(|it| &it.1).map(Into::into);
+    let flags = flags.chain((form == Form::Yaml).then(|| "--config-file=etcd's file".into()));
+    etcd_flags::parse(flags, variables.into_iter().map(variable), |path| read(form, settings, path))
+}
+
+/// The config file: the settings themselves, or the one that they name.
+fn read(form: Form, settings: &[Setting], path: &Path) -> std::io::Result<Vec<u8>> {
+    let lines = settings.iter().flat_map(|(_, lines)| lines);
+    if form == Form::Yaml {
+        Ok(lines.flat_map(|line| line.bytes().chain([b'\n'])).collect())
+    } else {
+        std::fs::read(path)
     }
 }
 
-fn split(text: &str) -> anyhow::Result<(Form, Vec<Setting>)> {
+fn as_variable(name: &str, value: &str) -> Option<Setting> {
+    let name = name.strip_prefix("ETCD_")?.to_ascii_lowercase().replace('_', "-");
+    Some((name, vec![VARIABLE.to_owned(), value.to_owned()]))
+}
+
+fn flag_name(word: &str) -> Option<String> {
+    word.strip_prefix('-').and_then(|flag| flag.trim_start_matches('-').split('=').next()).map(str::to_owned)
+}
+
+/// Adds to `notes` what it leaves out.
+fn split(text: &str, notes: &mut Vec<String>) -> anyhow::Result<(Form, Vec<Setting>)> {
     let lines = || text.lines().filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#'));
-    let variable = |line: &str| {
-        let (name, value) = line.trim().trim_start_matches("export ").strip_prefix("ETCD_")?.split_once('=')?;
-        Some((name.to_ascii_lowercase().replace('_', "-"), vec![value.trim_matches(['"', '\'']).to_owned()]))
-    };
-    let variables: Vec<Setting> = lines().filter_map(variable).collect();
-    if !variables.is_empty() || lines().next().is_none() {
-        return Ok((Form::Variables, variables));
+    let assigned = environment_file::assignments(text);
+    if assigned.iter().any(|(name, _)| name.starts_with("ETCD_") || name == FLAGS_VARIABLE) || lines().next().is_none()
+    {
+        let flags = assigned.iter().rfind(|(name, _)| name == FLAGS_VARIABLE);
+        let words = flags.map(|(_, value)| environment_file::words(value)).unwrap_or_default();
+        let mut settings = group(words.iter().map(String::as_str), flag_name);
+        settings.extend(assigned.iter().filter_map(|(name, value)| as_variable(name, value)));
+        let others = assigned.iter().filter(|(name, value)| name != FLAGS_VARIABLE && value.starts_with('-'));
+        let others = others.filter(|(_, value)| value.parse::<i64>().is_err());
+        notes.extend(
+            others.map(|(name, _)| format!("the flags in {name} were not checked; only {FLAGS_VARIABLE} is read")),
+        );
+        return Ok((Form::Flags, settings));
     }
     let document = fairlead_yaml::parse_strings(text.as_bytes())?;
     ensure!(matches!(document, Value::Map(_)), "it is neither a YAML mapping nor a list of ETCD_* variables");
@@ -133,16 +160,12 @@ fn split(text: &str) -> anyhow::Result<(Form, Vec<Setting>)> {
     let mut containers = items(field(&document, "spec").and_then(|spec| field(spec, "containers"))).iter();
     let etcd = containers
         .find(|container| words(container).next().is_some_and(|program| Path::new(program).ends_with("etcd")));
-    let name = |word: &str| {
-        word.strip_prefix('-').and_then(|flag| flag.trim_start_matches('-').split('=').next()).map(str::to_owned)
-    };
     let etcd = etcd.context("it is no pod with a container whose command is etcd")?;
-    let mut settings = group(words(etcd).skip(1), name);
+    let mut settings = group(words(etcd).skip(1), flag_name);
     settings.extend(items(field(etcd, "env")).iter().filter_map(|entry| {
         let [name, value] = ["name", "value"].map(|key| field(entry, key).and_then(Value::as_str));
-        let name = name?.strip_prefix("ETCD_")?.to_ascii_lowercase().replace('_', "-");
         // Kubernetes fills in what has no plain value.
-        Some((name, vec![POD_VARIABLE.to_owned(), value.filter(|it| !it.contains("$("))?.to_owned()]))
+        as_variable(name?, value.filter(|it| !it.contains("$("))?)
     }));
     Ok((Form::Flags, settings))
 }
@@ -184,6 +207,7 @@ mod tests {
             pod,
             pod_with_variables,
             variables,
+            "DAEMON_ARGS=\"--snapshot-count many \\\n  --name='a b'\n  --max-txn-ops=all\"\nETCD_BACKEND_BATCH_LIMIT=5\n",
             "---\nsnapshot-count: many\nname: a\nmax-txn-ops:\n  all\nbackend-batch-limit: 5\n",
         ] {
             let Findings { rejected, notes } = check_text(text).unwrap();
@@ -198,5 +222,14 @@ mod tests {
         assert_eq!(check_text("name: a\n").unwrap().rejected, [""; 0]);
         check_text("apiVersion: v1\nkind: Service\n").unwrap_err();
         check_text("[Service]\nExecStart=etcd\n").unwrap_err();
+    }
+
+    #[test]
+    fn what_etcd_has_ignored_or_was_not_checked_is_named() {
+        let Findings { rejected, .. } = check_text("max-txn-ops: 5\ntrusted-ca-file: ca.crt\n").unwrap();
+        assert!(matches!(&rejected[..], [one] if one.contains("trusted-ca-file: etcd has none")), "{rejected:?}");
+        let Findings { rejected, notes } = check_text("DAEMON_ARGS=--logger=capnslog\nOPTIONS=--bogus\n").unwrap();
+        assert!(rejected.is_empty() && notes[0].contains("OPTIONS were not checked"), "{rejected:?} {notes:?}");
+        assert!(notes[1].contains("ignores --logger=capnslog"), "{notes:?}");
     }
 }

@@ -3,6 +3,7 @@
 //! It reads no `ETCD_*` variable and no config file for its own settings, because those name etcd's directory and ports.
 
 mod console;
+mod environment_file;
 mod etcd_file;
 mod page;
 
@@ -220,6 +221,8 @@ fn trial(
     if let Some(bug) = fairlead_store::planted::from_environment()? {
         terminal.show(&format!("the planted bug {bug} is switched on: for tests only"));
     }
+    // Also now, because the trial may take hours, or not join at all.
+    findings.iter().flat_map(|it| it.rejected.iter().chain(&it.notes)).for_each(|line| terminal.show(line));
     let ended = runtime.block_on(fairlead_trial::run(settings, &terminal));
     let is_interrupted = terminal.interrupted().is_cancelled();
     let status = match ended {

@@ -146,7 +146,7 @@ pub(super) async fn compaction(seen: &mut Seen) {
 pub(super) async fn logging(seen: &mut Seen) {
     let mut node = Node::new("http", "--logger=zap --log-level=warn --log-format=console");
     node.add("--warning-apply-duration=1ns --warning-unary-request-duration=1ns");
-    seen.check(&node, "logger", node.fails_with("--logger=capnslog").await.contains("unknown logger"));
+    seen.check(&node, "logger", node.fails_with("--logger=other").await.contains("unknown logger"));
     node.spawn().await;
     let client = node.client();
     assert!(eventually(async || client.put(kv::put("k", "secret")).await.is_ok()).await);

@@ -118,12 +118,26 @@ impl Server {
         self.process = Some(self.command(target).stdout(Stdio::null()).stderr(log).spawn().unwrap());
     }
 
-    pub(super) async fn ready(&mut self) {
-        let ready = eventually(async || {
-            assert!(self.process.as_mut().unwrap().try_wait().unwrap().is_none(), "exited: {}", self.log());
-            self.log().contains(crate::node::READY) && std::net::TcpStream::connect(self.ports[0].address()).is_ok()
+    /// `Err` has the log of a member that has exited.
+    async fn ready_or_exited(&mut self) -> Result<(), String> {
+        let mut has_exited = false;
+        let settled = eventually(async || {
+            has_exited = self.process.as_mut().unwrap().try_wait().unwrap().is_some();
+            has_exited
+                || self.log().contains(crate::node::READY)
+                    && std::net::TcpStream::connect(self.ports[0].address()).is_ok()
         });
-        assert!(ready.await, "{}", self.log());
+        assert!(settled.await, "{}", self.log());
+        if has_exited { Err(self.log()) } else { Ok(()) }
+    }
+
+    pub(super) async fn ready(&mut self) {
+        self.ready_or_exited().await.unwrap_or_else(|log| panic!("exited: {log}"));
+    }
+
+    pub(super) async fn try_start(&mut self, target: &Target) -> Result<(), String> {
+        self.spawn(target);
+        self.ready_or_exited().await
     }
 
     pub(super) async fn start(&mut self, target: &Target) {

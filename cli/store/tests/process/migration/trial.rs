@@ -2,12 +2,14 @@
 
 use std::process::Stdio;
 
-use fairlead_etcd_client::kv;
+use fairlead_etcd_client::{kv, pb};
 use rustix::process::Signal;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::process::{Child, ChildStdout, Command};
 
-use super::harness::{Server, enable_auth, populate, real_etcd};
+use super::directories::start_all;
+use super::harness::{Server, enable_auth, fairlead, populate, real_etcd};
+use super::replay::{Caller, Step, jwt_flag};
 use crate::node::PATIENCE;
 
 struct Trial {
@@ -101,11 +103,39 @@ async fn trial_resumes_passes_finds_a_planted_bug_and_always_removes_its_member(
 }
 
 #[tokio::test]
+async fn trial_is_inconclusive_when_etcd_skips_a_permission_check_during_an_alarm() {
+    let Some(etcd) = real_etcd() else { return };
+    let (mut members, place) = (Server::cluster(3), Server::alone());
+    let flag = jwt_flag(&place);
+    members.iter_mut().for_each(|member| member.flags += &flag);
+    start_all(&mut members, &etcd).await;
+    members[0].client().put(kv::put("/k", "")).await.unwrap();
+    enable_auth(&members[0].client()).await;
+    let mut root = Caller::logged_in(&members[0], "root").await;
+    assert!(root.run(&members[0], Step::AddRole("new".into())).await);
+    let mut trial = Trial::start(&members[0], &place, "--yes", None);
+    trial.shown("equal on 3 members").await;
+    let alarm = Step::Alarm(pb::alarm_request::AlarmAction::Activate, pb::AlarmType::Nospace);
+    assert!(root.run(&members[0], alarm).await);
+    root.run(&members[0], Step::Delete(kv::delete("/k"))).await;
+    trial.ends(3, "a request during an alarm").await;
+}
+
+#[tokio::test]
+async fn trial_adds_no_learner_to_a_cluster_that_has_moved() {
+    let (mut members, place) = (Server::cluster(3), Server::alone());
+    start_all(&mut members, &fairlead()).await;
+    Trial::start(&members[0], &place, "--yes", None).ends(4, "if it runs Fairlead already").await;
+}
+
+#[tokio::test]
 async fn trial_refuses_a_single_member_and_etcds_own_directory() {
     let Some(etcd) = real_etcd() else { return };
     let (mut member, place) = (Server::alone(), Server::alone());
     member.start(&etcd).await;
-    Trial::start(&member, &place, "--yes", None).ends(4, "needs 3 voters").await;
+    std::fs::write(place.path("etcd"), "DAEMON_ARGS=\"--max-txn-ops=all\"\n").unwrap();
+    let refused = Trial::start(&member, &place, "--yes --etcd-config=etcd", None).ends(4, "needs 3 voters").await;
+    assert!(refused.contains("Fairlead rejects a setting of etcd: --max-txn-ops"), "{refused}");
     let flags = format!("--yes --data-dir={}", member.path("data").display());
     Trial::start(&member, &place, &flags, None).ends(4, "contains \"member\"").await;
 }

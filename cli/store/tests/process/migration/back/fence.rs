@@ -122,6 +122,7 @@ async fn three_members_go_back_under_load_with_every_write_although_each_is_kill
         writers.spawn_boxed(write_until_aborted(server.login("root"), writer, acknowledged.clone()));
     }
     assert!(eventually(async || acknowledged.lock().unwrap().len() >= 100).await);
+    assert_fails(on_cluster(&servers[0], ROOT).await, "were not checked, because it does not respond");
     let steps = on_cluster(&servers[0], &format!("--yes {ROOT}")).await.unwrap();
     assert!(steps.contains("--wal-dir") && steps.contains("is not prepared"), "{steps}");
     writers.shutdown().await;

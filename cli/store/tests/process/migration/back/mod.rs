@@ -1,6 +1,7 @@
 //! `back-to-etcd`: the fence, its cancellation, and the switch of a member's directory, as in `docs/back-to-etcd.md`.
 
 mod fence;
+mod settings;
 mod switch;
 
 use tokio::process::Command;
