@@ -25,6 +25,9 @@ podSecurityContext.runAsUser=0 runAsUser
 archive.url=s3://key:secret@bucket url
 archive.url=s3://bucket,archive.existingClaim=claim set either
 archive.keySecret=key needs archive.url
+files.jwt.secret=a,files.jwt.configMap=b set either files.jwt.secret
+files.jwt.path=/ path
+files.JWT.secret=a JWT
 settings.force-new-cluster=true the chart manages it
 settings.initial-cluster-state=new the chart manages it
 settings.peer-cert-allowed-cn=any the chart manages it
@@ -37,6 +40,11 @@ output=$(render --set-json 'settings={"quota-backend-bytes": 8589934592, "cors":
 [[ $output == *'value: "8589934592"'* && $output == *'value: "$$(ETCDCTL_PASSWORD)\"\n"'* ]] || fail 'a setting has changed'
 [ "$(render -s templates/statefulset.yaml 2>/dev/null | grep -v 'replicas:\|members:')" = \
     "$(render -s templates/statefulset.yaml --set members=5 2>/dev/null | grep -v 'replicas:\|members:')" ] || fail 'a resize restarts the pods'
+
+output=$(render --set files.jwt.secret=keys,files.crl.configMap=revoked,settings.peer-crl-file=/etc/fairlead/files/crl/ca.crl 2>/dev/null)
+for text in 'mountPath: /etc/fairlead/files/jwt,' 'secretName: "keys"' 'mountPath: /etc/fairlead/files/crl,' 'configMap: {name: "revoked"' crl/ca.crl; do
+    [ "$(grep -cF "$text" <<<"$output")" = 2 ] || fail "the members and the hook do not both have $text"
+done
 
 rules=$(render --set monitoring.podMonitor=true,monitoring.prometheusRule=true -s templates/monitoring.yaml 2>/dev/null | sed -n '/^  groups:/,$s/^  //p')
 promtool check rules <(echo "$rules") >/dev/null

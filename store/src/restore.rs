@@ -21,7 +21,7 @@ use crate::member::version;
 use crate::migration::{self, Digest, Progress};
 use crate::raft::{self, OpenEngine};
 use crate::snapshot_file::{self, Scope, Summary};
-use crate::{backup, meta, mvcc};
+use crate::{auth, backup, meta, mvcc};
 
 /// Begins the name of a command's temporary directory. One in a data directory does not count as data.
 pub const SCRATCH_PREFIX: &str = "fairlead-scratch-";
@@ -106,7 +106,7 @@ pub fn engine() -> OpenEngine {
 /// The form of a verified file.
 enum Form {
     Etcd(Summary),
-    Fairlead,
+    Fairlead(Summary),
 }
 
 /// Fills the data directory that `config` names (`data_dir`, `name`, `initial_cluster`, token) from the file at `snapshot`.
@@ -152,6 +152,30 @@ pub fn restore_with(snapshot: &Path, config: &Config, engine: OpenEngine, option
     restored
 }
 
+/// The revision of a snapshot, which is verified as for a restore with a bump. Blocks.
+///
+/// # Errors
+/// If such a restore would reject the file.
+pub fn revision_of(snapshot: &Path, skip_hash_check: bool) -> Result<i64, Error> {
+    let (Form::Etcd(summary) | Form::Fairlead(summary)) =
+        verify(snapshot, Options { bump_revision: 1, skip_hash_check, ..Options::default() })?;
+    Ok(summary.header.revision)
+}
+
+/// Gives the user `root` of a restored data directory this password, also if it had none. Does nothing without such a user. Blocks.
+///
+/// It bypasses Raft, so the member must be its cluster's only one, and never have started.
+///
+/// # Errors
+/// If the directory cannot be read or written.
+pub fn set_root_password(data_dir: &Path, password: &str, settings: &auth::Settings) -> Result<(), Error> {
+    let engine = raft::open_state(&data_dir.join("member/state"), engine())?;
+    let batch = auth::with_root_password(&*engine.snapshot(), password, settings)
+        .map_err(|reason| engine::Error::Io { operation: "change of root's password", reason })?;
+    engine.write(batch)?;
+    Ok(engine.flush()?)
+}
+
 fn verify(snapshot: &Path, options: Options) -> Result<Form, snapshot_file::Error> {
     if migration::is_database(snapshot) {
         let digest = if options.skip_hash_check { Digest::Ignored } else { Digest::Required };
@@ -159,8 +183,7 @@ fn verify(snapshot: &Path, options: Options) -> Result<Form, snapshot_file::Erro
         return Ok(Form::Etcd(inspected.summary));
     }
     let history = options.bump_revision == 0 || !options.skip_hash_check;
-    snapshot_file::verify_scope(snapshot, Scope { digest: !options.skip_hash_check, history })?;
-    Ok(Form::Fairlead)
+    snapshot_file::verify_scope(snapshot, Scope { digest: !options.skip_hash_check, history }).map(Form::Fairlead)
 }
 
 /// Loads the file and bumps the revision.

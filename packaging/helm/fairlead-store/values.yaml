@@ -45,6 +45,9 @@ archive:
   # A Secret whose key archive.pub has public age keys. The archive is encrypted to them.
   keySecret: ""
 
+# Further files, such as JWT keys. `jwt: {secret: NAME}` or `jwt: {configMap: NAME}` mounts its keys in /etc/fairlead/files/jwt.
+files: {}
+
 # Further flags of the members, without the dashes, such as `quota-backend-bytes: 4GiB`.
 settings: {}
 

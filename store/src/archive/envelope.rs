@@ -116,6 +116,10 @@ fn recipient(text: &str) -> Option<Box<dyn Recipient>> {
     }
 }
 
+pub(super) fn is_post_quantum(recipient: &str) -> bool {
+    recipient.starts_with("age1pq1")
+}
+
 pub(super) fn pack(recipients: &[String], input: &mut dyn Read, output: &mut dyn Write) -> io::Result<()> {
     let mut compress = |output: &mut dyn Write| {
         let mut encoder = zstd::Encoder::new(output, LEVEL)?;
@@ -239,6 +243,7 @@ pub(super) mod tests {
         let (keys, mut packed) = (Keys::parse(secret.expose_secret().as_bytes()).unwrap(), Vec::new());
         pack(keys.recipients(), &mut &b"plain"[..], &mut packed).unwrap();
         assert_eq!(unpacked(&keys, &packed, 5).unwrap(), b"plain");
+        assert!(is_post_quantum(&keys.recipients[0]) && !is_post_quantum(&new_keys().recipients[0]));
         let both = [&keys.recipients[0][..], &new_keys().recipients[0]].join("\n");
         assert!(Keys::parse(both.as_bytes()).err().unwrap().contains("post-quantum"));
     }

@@ -43,6 +43,8 @@ pub(super) trait Host: Send + Sync {
     fn cluster_name(&self) -> String;
     /// The point that the data directory was restored from.
     fn restored_from(&self) -> io::Result<Option<String>>;
+    /// The timelines of the data that the restore has replaced, and of its source.
+    fn earlier_timelines(&self) -> io::Result<Vec<String>>;
 
     /// This machine's clock.
     fn own_time(&self) -> Time;
@@ -131,6 +133,10 @@ impl Host for Running {
 
     fn restored_from(&self) -> io::Result<Option<String>> {
         restored::parent(&self.data_dir)
+    }
+
+    fn earlier_timelines(&self) -> io::Result<Vec<String>> {
+        restored::earlier_timelines(&self.data_dir)
     }
 
     fn own_time(&self) -> Time {

@@ -14,11 +14,13 @@ mod backups;
 mod bump;
 mod catalog;
 mod choose;
+mod ends;
 mod envelope;
 mod fetch;
 #[cfg(test)]
 mod history_test;
 mod host;
+mod key_checks;
 mod ledger;
 mod locate;
 mod lone;
@@ -40,8 +42,9 @@ mod witness;
 mod writer;
 
 pub(crate) use agreement::{WISHES_PATH, wishes};
-pub use bump::bumped_revision;
+pub use bump::{SHORT_REVISIONS_END, bumped_revision, short_bumped_revision};
 pub use choose::TimelineInfo;
+pub use ends::visit_ends;
 pub use envelope::{Keys, unpack_backup};
 pub use lone::LoneBackup;
 pub use point::{Change, Extracted, NamedPoint, Point, Position, Range};
@@ -50,7 +53,7 @@ pub use reader::{Archive, ReadOptions};
 pub(crate) use replay::fuzz;
 pub(crate) use report::{Health, report};
 pub use report::{REPORT_PATH, Report};
-pub use restored::{hash_restored, note_parent};
+pub use restored::{hash_restored, note_earlier_timelines, note_parent, timeline_of_backup};
 pub use retention::{hold, hold_reason, release};
 pub(crate) use task::Archiver;
 

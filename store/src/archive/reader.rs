@@ -146,6 +146,7 @@ impl Archive {
             };
             match attempt() {
                 Ok((Replayed { revision, position, time }, last_time, state)) => {
+                    migration::name_timeline(&*state.engine, &name).map_err(failed)?;
                     migration::export(&*state.engine.snapshot(), file)?;
                     return Ok(Extracted {
                         revision,

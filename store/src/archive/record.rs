@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Time;
 use super::agreement::Votes;
+use super::envelope::is_post_quantum;
 use super::segment::damaged;
 
 const FORMAT: u32 = 1;
@@ -18,6 +19,9 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 const BACKUPS_MAX: usize = 256;
 const GAPS_MAX: usize = 64;
 const BREAKS_MAX: usize = 128;
+
+/// In place of a [`digest`]: the files of the newest point may have different keys.
+pub(super) const MIXED_KEYS: u32 = u32::MAX;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -36,7 +40,7 @@ pub(super) struct Record {
     pub(super) recipients: Vec<String>,
     /// Whether `recipients` are those of the timeline that this one began from, and no voter has named a key yet.
     pub(super) has_parent_keys: bool,
-    /// The [`digest`] of the newest backup's recipients.
+    /// The [`digest`] of the newest backup's recipients, or [`MIXED_KEYS`] if they have changed since it began.
     pub(super) backup_recipients: u32,
     /// Milliseconds for which the cluster has run, by clocks that nobody can set. Ages are measured in this.
     pub(super) running: i64,
@@ -128,7 +132,22 @@ pub(super) fn digest(recipients: &[String]) -> u32 {
     crc32c::crc32c(recipients.join(",").as_bytes())
 }
 
+/// No file can have both post-quantum keys and others. The `present` kind stays for as long as it is `wanted`.
+fn of_one_kind(mut wanted: Vec<String>, present: &[String]) -> Vec<String> {
+    let kind = present.is_empty() || present.iter().any(|it| is_post_quantum(it));
+    if wanted.iter().any(|it| is_post_quantum(it) == kind) {
+        wanted.retain(|it| is_post_quantum(it) == kind);
+    }
+    wanted
+}
+
 impl Record {
+    /// The keys of all files from the backup that ends at `end` on, if that is certain.
+    pub(super) fn keys_from(&self, end: u64) -> Option<&[String]> {
+        let is_newest = self.recipients.is_empty() || self.backups.last().is_some_and(|it| it.end == end);
+        (is_newest && self.backup_recipients == digest(&self.recipients)).then_some(&self.recipients)
+    }
+
     /// The agreed retention, or the inherited one where that is longer.
     pub(super) fn effective_retention(&self) -> Option<Retention> {
         let (own, inherited) = (self.retention?, self.inherited.filter(|it| self.running < it.1));
@@ -149,6 +168,10 @@ impl Record {
         self.has_parent_keys &= votes.recipients(&[]).is_empty();
         let recipients =
             if self.has_parent_keys { self.recipients.clone() } else { votes.recipients(&self.recipients) };
+        let recipients = of_one_kind(recipients, &self.recipients);
+        if recipients != self.recipients {
+            self.backup_recipients = MIXED_KEYS;
+        }
         if recipients.is_empty() && !self.recipients.is_empty() {
             tracing::warn!(target: "archive", "no voter has --archive-key-file, so the archive is no longer encrypted");
         }
@@ -283,6 +306,42 @@ mod tests {
             let mut changed = file.to_vec();
             changed[at] ^= 1;
             assert_eq!(Published::decode("t", &changed).unwrap_err().kind(), ErrorKind::InvalidData, "{at}");
+        }
+    }
+
+    /// A voter with the key `-` does not respond.
+    fn adopt(record: &mut Record, keys: &str) -> String {
+        use super::super::agreement::{Vote, Wishes};
+        let vote =
+            |key: &str| Vote { wishes: Wishes { retention: None, recipients: vec![key.to_owned()] }, offset: None };
+        record.adopt(&Votes(keys.split(' ').map(|key| (key != "-").then(|| vote(key))).collect()));
+        record.recipients.join(" ")
+    }
+
+    #[test]
+    fn the_kind_of_keys_changes_once_every_voter_has_the_new_one() {
+        for (old, new) in [("age1a", "age1pq1b"), ("age1pq1b", "age1a")] {
+            let mut record = Record::default();
+            for voters in [[old, old, old], [new, old, old], [new, new, old], [new, new, "-"]] {
+                assert_eq!(adopt(&mut record, &voters.join(" ")), old);
+            }
+            assert_eq!(adopt(&mut record, &[new; 3].join(" ")), new);
+        }
+        // As 0.5.0 has left it.
+        let mut mixed = Record { recipients: vec!["age1a".to_owned(), "age1pq1b".to_owned()], ..Record::default() };
+        assert_eq!(adopt(&mut mixed, "age1a age1pq1b -"), "age1pq1b");
+    }
+
+    #[test]
+    fn the_keys_of_the_newest_point_are_unknown_after_any_change() {
+        let mut record = Record::default();
+        adopt(&mut record, "a");
+        record.add_backup(7, 1);
+        record.backup_recipients = digest(&record.recipients);
+        assert_eq!((record.keys_from(7), record.keys_from(3)), (Some(&["a".to_owned()][..]), None));
+        for key in ["b", "a"] {
+            adopt(&mut record, key);
+            assert_eq!(record.keys_from(7), None);
         }
     }
 

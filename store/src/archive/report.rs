@@ -45,6 +45,11 @@ pub struct Report {
     pub revision: Option<i64>,
     /// On the leader, the age of that point.
     pub age_seconds: Option<u64>,
+    /// On the leader, the public keys of that point's files; the secret key of any one restores it. Empty if the files are not
+    /// encrypted, while `is_changing_keys`, and from 0.5.0.
+    pub keys: Vec<String>,
+    /// Whether that point's files may have different keys, which lasts until the next backup is complete.
+    pub is_changing_keys: bool,
     /// Why this member cannot use the destination, or the newest point cannot be restored.
     pub problems: Vec<String>,
     /// What else the operator should know.
@@ -68,6 +73,8 @@ pub(super) struct Findings {
     pub(super) leading_since: Option<Instant>,
     /// `None` until the leader has looked, and then `Some(None)` if there is no backup.
     pub(super) newest: Option<Option<Newest>>,
+    /// Those of the newest point, if they are known.
+    pub(super) newest_keys: Option<Vec<String>>,
     pub(super) losses: BTreeSet<String>,
     pub(super) write_error: Option<String>,
     pub(super) backup_error: Option<String>,
@@ -75,11 +82,16 @@ pub(super) struct Findings {
     pub(super) probe_error: Option<String>,
     pub(super) probe_warnings: Vec<String>,
     pub(super) vote_warnings: Vec<String>,
+    pub(super) key_file_warning: Option<String>,
+    /// About the keys in the record.
+    pub(super) record_warning: Option<String>,
     /// The checks that were asked for, when the last one was, and those that the probe and the leader have done.
     wanted_check: u64,
     asked: Option<Instant>,
     pub(super) probed_check: u64,
     pub(super) listed_check: u64,
+    /// The last check for which the key file was read, if there is one.
+    pub(super) key_file_check: Option<u64>,
 }
 
 impl Findings {
@@ -89,11 +101,16 @@ impl Findings {
         let said = |start: &str, error: &Option<String>| error.as_ref().map(|error| format!("{start}: {error}"));
         report.problems = Vec::from_iter(said("this member cannot use the destination", &self.probe_error));
         report.warnings = [&self.probe_warnings[..], &self.vote_warnings].concat();
+        report.warnings.extend(self.key_file_warning.iter().chain(&self.record_warning).cloned());
         report.is_leading = self.leading_since.is_some();
         let Some(since) = self.leading_since else { return report };
         let newest = self.newest.flatten();
         let age = newest.map(|it| now.distance(it.time));
         (report.revision, report.age_seconds) = (newest.map(|it| it.revision), age.map(|it| it.as_secs()));
+        if newest.is_some() {
+            report.keys = self.newest_keys.clone().unwrap_or_default();
+            report.is_changing_keys = self.newest_keys.is_none();
+        }
         let is_late = since.elapsed() >= START_MAX;
         let is_starting = !is_late && self.losses.is_empty() && self.backup_error.is_none();
         match newest {
@@ -140,7 +157,8 @@ impl Health {
     pub(super) fn assess(&self, now: Time, age_max: Duration) -> Report {
         let (report, done) = self.read(|it| {
             let is_listing = it.leading_since.is_some() && it.write_error.is_none();
-            (it.assess(now, age_max), if is_listing { it.listed_check.min(it.probed_check) } else { it.probed_check })
+            let others = is_listing.then_some(it.listed_check).into_iter().chain(it.key_file_check);
+            (it.assess(now, age_max), others.fold(it.probed_check, u64::min))
         });
         self.assessed.send_replace((report.clone(), done));
         report

@@ -1,33 +1,64 @@
 //! What the archive's commands do with a data directory that they have restored.
 
-use std::io;
+use std::fs::File;
+use std::io::{self, Write as _};
 use std::path::Path;
 
 use super::NamedPoint;
 use crate::mvcc::{self, Hashed, Mvcc};
 use crate::recovery::failed;
-use crate::{raft, restore};
+use crate::{migration, raft, restore};
 
 /// Has the text of a [`NamedPoint`]. The first timeline names it as its parent, and inherits its keys.
 const PARENT: &str = "member/archive-parent";
+
+/// Has a timeline's name in each line. The first timeline inherits the keys of the first of them that has any.
+const EARLIER: &str = "member/archive-earlier";
 
 /// Notes the point from which a data directory was restored.
 ///
 /// # Errors
 /// If the file cannot be written.
 pub fn note_parent(data_dir: &Path, point: &NamedPoint) -> io::Result<()> {
-    let path = data_dir.join(PARENT);
-    std::fs::write(&path, format!("{point}\n"))?;
-    // Root may restore for another user, under any umask.
-    std::fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o644))
+    write_note(&data_dir.join(PARENT), &point.to_string())
 }
 
-pub(super) fn parent(data_dir: &Path) -> io::Result<Option<String>> {
-    let path = data_dir.join(PARENT);
-    match std::fs::read_to_string(&path) {
+/// Notes the timelines of the data that a restore has replaced, newest first, and then that of its source.
+///
+/// # Errors
+/// If the file cannot be written.
+pub fn note_earlier_timelines(data_dir: &Path, names: &[String]) -> io::Result<()> {
+    if names.is_empty() { Ok(()) } else { write_note(&data_dir.join(EARLIER), &names.join("\n")) }
+}
+
+/// The timeline of the cluster that has saved the plain backup at `path`. Backups of etcd, and up to 0.5.0, name none.
+#[must_use]
+pub fn timeline_of_backup(path: &Path) -> Option<String> {
+    migration::timeline_in(path)
+}
+
+fn write_note(path: &Path, text: &str) -> io::Result<()> {
+    let mut file = File::create(path)?;
+    writeln!(file, "{text}")?;
+    // Root may restore for another user, under any umask.
+    file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644))?;
+    file.sync_all()
+}
+
+fn read_note(path: &Path) -> io::Result<Option<String>> {
+    match std::fs::read_to_string(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         read => read.map(Some).map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))),
     }
+}
+
+pub(super) fn parent(data_dir: &Path) -> io::Result<Option<String>> {
+    read_note(&data_dir.join(PARENT))
+}
+
+pub(super) fn earlier_timelines(data_dir: &Path) -> io::Result<Vec<String>> {
+    let text = read_note(&data_dir.join(EARLIER))?.unwrap_or_default();
+    Ok(text.lines().filter(|name| migration::is_timeline(name)).map(str::to_owned).collect())
 }
 
 /// Compacts a data directory that was restored for a drill up to `compact_revision`, and returns its HashKV. Blocks.

@@ -147,7 +147,7 @@ pub(super) async fn take_over(member: &Member, term: u64, past: Past<'_>, votes:
                 member.report_losses(vec![format!("all files of {first_name} are missing")], false);
             }
             let (parent, recipients) = restored_from(member).await?.unzip();
-            record.recipients.extend(recipients.into_iter().flatten());
+            record.recipients.extend(earlier_keys(member).await?.or(recipients).into_iter().flatten());
             begin_record(&mut record, first_name, parent, position)
         }
     };
@@ -159,6 +159,9 @@ pub(super) async fn take_over(member: &Member, term: u64, past: Past<'_>, votes:
     (record.cluster, record.writer) = (host.cluster_name(), Owner { term, ..host.owner() });
     record.destination = member.target.destination.to_string();
     record.adopt(votes);
+    if record.has_parent_keys {
+        tracing::warn!(target: "archive", "no voter has --archive-key-file, so the archive keeps the keys of this cluster's earlier timeline");
+    }
     ledger.store(host, record).await?;
     Ok(found)
 }
@@ -194,6 +197,21 @@ async fn restored_from(member: &Member) -> io::Result<Option<(Parent, Vec<String
     let (published, timeline) = detached(read).await?;
     let recipients = published.as_ref().map(|it| it.record.recipients.clone()).unwrap_or_default();
     Ok(Some((Found { timeline, head: None, published }.as_parent(point.to_string()), recipients)))
+}
+
+/// The keys of the first of this cluster's earlier timelines that is encrypted at this destination.
+async fn earlier_keys(member: &Member) -> io::Result<Option<Vec<String>>> {
+    let (destination, names) = (member.target.destination.clone(), member.host.earlier_timelines()?);
+    detached(move || {
+        for name in names {
+            let keys = Published::fetch_intact(&destination, &name)?.map(|it| it.record.recipients);
+            if keys.as_ref().is_some_and(|it| !it.is_empty()) {
+                return Ok(keys);
+            }
+        }
+        Ok(None)
+    })
+    .await
 }
 
 /// The agreed retention and keys carry over to a fork.

@@ -17,7 +17,7 @@ use super::agreement::{Vote, Votes, Wishes};
 use super::host::{self, Host, Running};
 use super::metrics::Metrics;
 use super::writer::{Lasting, Writer};
-use super::{Health, probe};
+use super::{Health, key_checks, probe};
 use crate::config::Config;
 use crate::log::LogId;
 use crate::raft::Feed;
@@ -62,6 +62,8 @@ pub(super) struct Member {
     pub(super) interval: Duration,
     pub(super) backup_interval: Duration,
     pub(super) wishes: Wishes,
+    /// The source of its keys, if that can be read again.
+    pub(super) key_file: Option<PathBuf>,
     pub(super) metrics: Metrics,
     pub(super) health: Arc<Health>,
 }
@@ -135,6 +137,7 @@ impl Archiver {
             interval,
             backup_interval: options.backup.interval,
             wishes: Wishes::of(options),
+            key_file: options.archive.key_file.clone().filter(|path| path.is_file()),
             metrics,
             health: Arc::clone(&archiver.health),
         };
@@ -218,6 +221,7 @@ impl Member {
             () = self.write(&votes, stopping) => {}
             () = voting => {}
             () = probe::run(self) => {}
+            () = key_checks::run(self) => {}
             () = assessing => {}
         }
     }

@@ -21,6 +21,8 @@ pub(super) const BATCHES: &str = "fairlead_batches";
 pub(super) const FENCE: &str = "fairlead_fence";
 /// Our own, which etcd ignores: the table of request IDs, without the responses.
 pub(super) const REQUESTS: &str = "fairlead_requests";
+/// Our own, which etcd ignores: the name of the archive's timeline.
+pub(super) const TIMELINE: &str = "fairlead_timeline";
 
 /// Keys of the bucket `auth`.
 pub(super) const AUTH_ENABLED: &[u8] = b"authEnabled";

@@ -17,6 +17,7 @@ use prost::Message;
 pub(crate) use self::directory::{EtcdCluster, export_snap_dir};
 pub(crate) use self::stream::StreamedExport;
 use super::buckets::{self, ours};
+use super::timeline;
 use crate::alarm::Alarms;
 use crate::apply::{batches, requests};
 use crate::engine::{Direction, Family, Snapshot};
@@ -87,6 +88,10 @@ fn write_database(
         if !records.is_empty() {
             database.bucket(name.as_bytes(), |out| write_sorted(records, out))?;
         }
+    }
+    let record = state.get(Family::Meta, meta::ARCHIVE).map_err(io::Error::other)?.filter(|_| is_backup);
+    if let Some(name) = record.and_then(|it| timeline::timeline_of_record(&it)) {
+        database.bucket(buckets::TIMELINE.as_bytes(), |out| out.put(timeline::NAME, name.as_bytes()))?;
     }
     database
         .bucket(buckets::KEY.as_bytes(), |out| write_versions(state, purpose, out).map(|found| compacted = found))?;

@@ -1,5 +1,6 @@
 //! Settings of the continuous archive.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use fairlead_destination::Destination;
@@ -16,6 +17,8 @@ pub struct Settings {
     pub retention: usize,
     /// The public keys of `--archive-key-file`. If any voter has one, the archive is encrypted.
     pub recipients: Vec<String>,
+    /// The file that `recipients` were read from. It is read again only to report that it has changed.
+    pub key_file: Option<PathBuf>,
     /// `--archive-name`: what the record calls the cluster, in place of its members' names.
     pub name: Option<String>,
 }
@@ -27,6 +30,7 @@ impl Default for Settings {
             interval: Duration::from_secs(5),
             retention: 5,
             recipients: Vec::new(),
+            key_file: None,
             name: None,
         }
     }

@@ -8,6 +8,7 @@
 //! ```
 
 mod base;
+mod past;
 mod position;
 mod replace;
 mod replay;
@@ -16,6 +17,7 @@ mod set_aside;
 mod stopped;
 mod switch;
 
+pub use past::Past;
 pub use position::{POSITION_PATH, Position};
 pub use salvage::{Salvage, Salvaged};
 pub use stopped::Stopped;

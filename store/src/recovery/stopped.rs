@@ -107,23 +107,6 @@ impl Stopped {
         self.roster().members()
     }
 
-    /// The revision of the state at its last flush, if that is readable.
-    #[must_use]
-    pub fn flushed_revision(&self) -> Option<i64> {
-        let mut newest = None;
-        for state in self.generations().ok()?.iter().flat_map(|generation| Damaged::open(generation)) {
-            let scanned = state.scan(Family::Meta, &mut |key, value| {
-                if key == crate::engine::schema::META_MVCC {
-                    newest =
-                        newest.max(crate::mvcc::State::decode(Bytes::copy_from_slice(value)).map(|it| it.revision));
-                }
-                Ok(())
-            });
-            scanned.ok();
-        }
-        newest
-    }
-
     fn roster(&self) -> Roster {
         let (mut roster, mut reader) = (Roster::default(), LogReader::default());
         // The report has the damage that is skipped here.

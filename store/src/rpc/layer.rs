@@ -32,8 +32,9 @@ use crate::net::{Connection, Remote};
 const CLIENT_VERSIONS_MAX: usize = 64;
 
 /// Methods that a learner serves; of Range only serializable ones, which `kv` checks.
-const SERVED_BY_LEARNERS: [&str; 6] = [
+const SERVED_BY_LEARNERS: [&str; 7] = [
     "/etcdserverpb.Maintenance/Status",
+    "/etcdserverpb.Maintenance/HashKV",
     "/etcdserverpb.Maintenance/Snapshot",
     "/etcdserverpb.KV/Range",
     "/grpc.health.v1.Health/Check",

@@ -15,4 +15,6 @@ pub(super) const FULL_DISK: &str = "docs/runbooks/full-disk.md#the-disk-is-full"
 pub(super) const FULL_QUOTA: &str = "docs/runbooks/full-disk.md#the-quota-is-reached";
 pub(super) const LOST_DISK: &str = "docs/runbooks/lost-disk.md";
 pub(super) const LOST_QUORUM: &str = "docs/runbooks/lost-quorum.md";
+pub(super) const RESTORE_ARCHIVE: &str = "docs/runbooks/restore-store.md#from-an-archive";
+pub(super) const RESTORE_CHART: &str = "docs/helm.md#restore";
 pub(super) const BACK_TO_ETCD: &str = "docs/back-to-etcd.md";

@@ -8,7 +8,10 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use crate::node::{PATIENCE, eventually, ports};
+use crate::node::{Node, PATIENCE, eventually, ports};
+
+/// Lua's JSON encoder keeps 14 digits.
+const LUA_END: i64 = 100_000_000_000_000;
 
 struct Pods {
     directory: TempDir,
@@ -17,6 +20,8 @@ struct Pods {
     running: [Option<Child>; 3],
     /// Counts the starts, and is each pod's UID.
     starts: usize,
+    /// Further variables.
+    settings: Vec<(&'static str, &'static str)>,
 }
 
 impl Drop for Pods {
@@ -33,7 +38,8 @@ impl Pods {
     fn new() -> Pods {
         let mut ports = ports();
         ports.sort_unstable();
-        let pods = Pods { directory: tempfile::tempdir().unwrap(), ports, running: [None, None, None], starts: 0 };
+        let directory = tempfile::tempdir().unwrap();
+        let pods = Pods { directory, ports, running: [None, None, None], starts: 0, settings: Vec::new() };
         std::fs::write(pods.path("size"), "3").unwrap();
         (0..3).for_each(|pod| std::fs::create_dir(pods.path(&pod.to_string())).unwrap());
         pods
@@ -75,7 +81,8 @@ impl Pods {
                 ("ETCD_BCRYPT_COST", "4"),
                 ("ETCDCTL_USER", "root"),
                 ("ETCDCTL_PASSWORD", "secret"),
-            ]);
+            ])
+            .envs(self.settings.iter().copied());
         command
     }
 
@@ -283,8 +290,88 @@ async fn after_two_lost_volumes_only_a_command_on_the_survivor_founds_a_cluster(
 
     pods.expect(2, "recover", true, "founded a cluster in p-2").await;
     pods.ready().await;
-    assert!(pods.has_key(0).await > revision + 1_000_000_000);
+    assert!((revision + 1_000_000_000..LUA_END).contains(&pods.has_key(0).await));
     assert_eq!(pods.members().await.len(), 3);
+}
+
+/// One pod, with a copy of the database of a stopped etcd in `db`. Its root has no password.
+async fn beside_etcd_s_database(has_auth: bool) -> Pods {
+    let (pods, mut etcd) = (Pods::new(), Node::new("http", "--data-dir=d --logger=zap"));
+    std::fs::write(pods.path("size"), "1").unwrap();
+    etcd.add(&format!("--initial-cluster=default={}", etcd.peer_url));
+    etcd.launch_with(&mut Command::new(crate::real_etcd())).await;
+    let client = etcd.client();
+    assert!(eventually(async || client.put(kv::put("key", "value")).await.is_ok()).await, "{}", etcd.log());
+    client.user_add("root", None).await.unwrap();
+    if has_auth {
+        client.user_grant_role("root", "root").await.unwrap();
+        client.auth_enable().await.unwrap();
+    }
+    drop(client);
+    etcd.signal(Signal::TERM);
+    etcd.exit().await;
+    std::fs::copy(etcd.path("d/member/snap/db"), pods.path("db")).unwrap();
+    pods
+}
+
+#[tokio::test]
+async fn a_copy_of_etcd_s_database_is_restored_and_root_gets_a_password_only_on_request() {
+    for has_auth in [true, false] {
+        let mut pods = beside_etcd_s_database(has_auth).await;
+        pods.expect(0, "restore db", false, "pass --skip-hash-check").await;
+        pods.expect(0, "restore db -- --skip-hash-check", false, "add --set-root-password").await;
+        let restore = "restore db --set-root-password -- --skip-hash-check";
+        pods.settings.push(("ETCDCTL_USER", ""));
+        pods.expect(0, restore, false, "needs auth.enabled").await;
+        pods.settings.clear();
+        pods.expect(0, restore, true, "founded a cluster").await;
+        pods.start(0);
+        assert!((1_000_000_000..LUA_END).contains(&pods.has_key(0).await));
+        assert!(pods.anonymous(0).range(kv::key("key")).await.is_err());
+    }
+}
+
+#[tokio::test]
+async fn a_recovery_points_to_a_newer_archive_and_ends_above_it() {
+    let mut pods = Pods::new();
+    std::fs::write(pods.path("size"), "1").unwrap();
+    pods.settings = vec![("ETCD_ARCHIVE_TO", "archive"), ("ETCD_ARCHIVE_INTERVAL", "100ms")];
+    let sh = async |pods: &Pods, script: &str| {
+        let mut command = Command::new("sh");
+        command
+            .args(["-ec", script, crate::PROGRAM])
+            .current_dir(pods.path(""))
+            .output()
+            .await
+            .unwrap()
+            .status
+            .success()
+    };
+    pods.expect(0, "found", true, "founded a cluster").await;
+    for (revision, then) in [(2, "cp -a 0 behind"), (3, "rm -r 0; mv behind 0")] {
+        pods.start(0);
+        pods.logs(0, "the member votes").await;
+        pods.root(0).put(kv::put("key", "value")).await.unwrap();
+        let is_archived = format!("$0 snapshot ls archive | grep ' to {revision}, '");
+        assert!(eventually(async || sh(&pods, &is_archived).await).await, "{}", pods.log(0));
+        pods.kill(0).await;
+        assert!(sh(&pods, then).await);
+    }
+    // Another timeline of that archive is ahead of the clock.
+    let backup = "archive/timeline-0/backups/0000000000000001-1-0-rev50000000000000.db";
+    assert!(sh(&pods, &format!("install -D /dev/null {backup}")).await);
+    pods.expect(0, "recover", true, "ends at revision 3, and this member at 2").await;
+    pods.start(0);
+    assert!((50_000_000_000_001..LUA_END).contains(&pods.has_key(0).await));
+}
+
+#[tokio::test]
+async fn the_hook_rejects_further_files_that_are_missing() {
+    let pods = Pods::new();
+    std::fs::create_dir_all(pods.path("files/jwt/..data")).unwrap();
+    pods.expect(0, "prepare --members=3 --files=files", false, "files.jwt is empty or missing").await;
+    std::fs::write(pods.path("files/jwt/key"), "").unwrap();
+    pods.expect(0, "prepare --members=3 --files=files", true, "").await;
 }
 
 #[tokio::test]

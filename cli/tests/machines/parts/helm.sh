@@ -117,6 +117,7 @@ done <<'END'
 settings.quota-backend-byte=1 unknown flag --quota-backend-byte
 auth.existingSecret=missing root's password is empty or missing
 tls.existingSecret=missing cannot use the Secret of tls.existingSecret
+files.jwt.secret=missing files.jwt is empty or missing
 fullnameOverride=other the certificate is not valid for other-0
 END
 kubectl delete jobs --all >/dev/null
@@ -177,7 +178,8 @@ eventually fails_with 'etcd-0 is empty; etcd-1 is empty; etcd-2 has data' kubect
 POD=etcd-2 follow 'pod recover'
 eventually serves 3
 is "$(ctl etcd-1 get greeting --print-value-only)" hello
-(($(revision) > before + 1000000000))
+(($(revision) > before + 1000000000 && $(revision) < 10 ** 14))
+grep 'the archive is not newer' manual.log >/dev/null
 
 step 'three lost volumes, and a restore of the archive'
 ctl etcd-0 put greeting archived >/dev/null
@@ -218,10 +220,14 @@ for command in "put app/key new" "put app/leased yes --lease=$(etcdctl lease gra
     'user add app:word' 'role add app' 'role grant-permission app readwrite app/ --prefix' 'user grant-role app app' 'auth enable'; do
     etcdctl $command &>>manual.log
 done
-follow 'helm install new-etcd' '$s/$/,spreading=preferred,resources.requests.memory=64Mi/'
+kubectl create secret generic jwt --from-literal=key="$(openssl rand -hex 32)" >/dev/null
+echo '{files: {jwt: {secret: jwt}}, settings: {auth-token: "jwt,sign-method=HS256,priv-key=/etc/fairlead/files/jwt/key"}}' >jwt.yaml
+follow 'helm install new-etcd' '$s/$/,spreading=preferred,resources.requests.memory=64Mi --values jwt.yaml/'
 eventually says new-etcd-0 'all volumes are empty'
 follow 'old.db'
 dump() { etcdctl --user=app:word "$@" get app/ --prefix -w json | jq -c '[.header.revision, .kvs]'; }
 new=--endpoints=http://$(kubectl get service new-etcd -o jsonpath='{.spec.clusterIP}'):2379
 for at in '' --rev=2; do eventually eval 'is "$(on 1 "$(declare -f dump); dump $new $at")" "$(dump $at)"'; done
 rejects 1 "etcdctl $new --user=app:word get other" 'permission denied'
+echo '{"name": "app", "password": "word"}' >login.json
+on 1 "curl -fsS -d @login.json ${new#*=}/v3/auth/authenticate" | grep '"token":"ey' >/dev/null

@@ -119,6 +119,9 @@ volumeMounts:
 {{- if .Values.archive.keySecret }}
 - {name: archive-key, mountPath: /etc/fairlead/archive, readOnly: true}
 {{- end }}
+{{- range $name, $_ := .Values.files }}
+- {name: files-{{ $name }}, mountPath: /etc/fairlead/files/{{ $name }}, readOnly: true}
+{{- end }}
 {{- end }}
 
 {{/* Takes a list of the context and whether Secrets are optional. For the hook they are, so that it reports a missing one at once. */}}
@@ -133,6 +136,14 @@ volumeMounts:
 {{- with .Values.archive.keySecret }}
 - name: archive-key
   secret: {secretName: {{ quote . }}, defaultMode: 288, optional: {{ $optional }}}
+{{- end }}
+{{- range $name, $source := .Values.files }}
+- name: files-{{ $name }}
+  {{- if $source.secret }}
+  secret: {secretName: {{ quote $source.secret }}, defaultMode: 288, optional: {{ $optional }}}
+  {{- else }}
+  configMap: {name: {{ quote $source.configMap }}, optional: {{ $optional }}}
+  {{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -22,9 +22,14 @@
 {{- fail "archive.keySecret needs archive.url or archive.existingClaim" }}
 {{- end }}
 {{- end }}
+{{- range $entry, $source := .Values.files }}
+{{- if eq (empty $source.secret) (empty $source.configMap) }}
+{{- fail (printf "set either files.%s.secret or files.%s.configMap" $entry $entry) }}
+{{- end }}
+{{- end }}
 {{- $reserved := "^(experimental-)?(name|data-dir|wal-dir|config-file|force-new-cluster|strict-reconfig-check|max-learners|version|(initial-(cluster|advertise)|listen|advertise|discovery|peer)(-.*)?|(cert|key|trusted-ca)-file|client-cert-auth|auto-tls|archive-(to|name|key-file))$" }}
 {{- range $flag, $_ := .Values.settings }}
-{{- if regexMatch $reserved $flag }}
+{{- if and (regexMatch $reserved $flag) (ne $flag "peer-crl-file") }}
 {{- fail (printf "settings.%s cannot be set, because the chart manages it" $flag) }}
 {{- end }}
 {{- end }}

@@ -26,6 +26,9 @@ spec:
         - pod
         - prepare
         - --members={{ .Values.members }}
+        {{- if .Values.files }}
+        - --files=/etc/fairlead/files
+        {{- end }}
         - --
         {{- range $flag, $value := .Values.settings }}
         - {{ printf "--%s=%s" $flag (include "store.text" $value) | toJson }}

@@ -207,6 +207,10 @@ impl Host for Process {
         Ok(self.cluster.state().restored.as_ref().and_then(|it| it.parent.clone()))
     }
 
+    fn earlier_timelines(&self) -> io::Result<Vec<String>> {
+        Ok(Vec::from_iter(self.cluster.state().restored.as_ref().and_then(|it| migration::timeline_in(&it.file))))
+    }
+
     fn own_time(&self) -> Time {
         self.cluster.truth.now().plus(self.machine().offset.load(Relaxed))
     }

@@ -160,8 +160,10 @@ impl World {
             self.stop(old).await;
             self.pass(2, true).await;
         }
-        let (revision, seen) =
-            (bump::bumped_at(known, self.ground.members, self.now()), self.site().cluster.state().mvcc.revision());
+        let (revision, seen) = (
+            bump::bumped_at(known, self.ground.members, bump::SHORT, self.now()),
+            self.site().cluster.state().mvcc.revision(),
+        );
         if revision <= seen {
             return Err(format!("the revision went back from {seen} to {revision}"));
         }

@@ -112,6 +112,7 @@ impl Site {
             interval: INTERVAL,
             backup_interval: if self.is_production { BACKUP_INTERVAL } else { 4 * INTERVAL },
             wishes: self.cluster.machines[index].wishes.clone(),
+            key_file: None,
             metrics: Metrics::register(&prometheus::Registry::new()).unwrap(),
             health: Arc::default(),
         });

@@ -146,7 +146,7 @@ impl Writer {
         if !is_last {
             // Before any upload, because a full destination gets room only from expiry.
             self.keep_up(member, ledger, backups, votes).await?;
-            self.report(member);
+            self.report(member, ledger);
         }
         let (uploaded, has_changes) = (self.uploaded, !member.interval.is_zero());
         if has_changes {
@@ -160,7 +160,7 @@ impl Writer {
         if !is_last && (!has_changes || self.uploaded != uploaded) {
             self.back_up(member, ledger, backups, has_changes).await?;
         }
-        self.report(member);
+        self.report(member, ledger);
         Ok(true)
     }
 
@@ -187,7 +187,7 @@ impl Writer {
         Ok(())
     }
 
-    fn report(&self, member: &Member) {
+    fn report(&self, member: &Member, ledger: &Ledger) {
         let newest = self.timeline.backups.last().map(|backup| {
             let chain = self.timeline.chain(backup);
             // The head has the present clock's time, also if an earlier file has a wrong one.
@@ -195,6 +195,10 @@ impl Writer {
             Newest { revision: chain.revision, time, is_whole: chain.end >= self.archived.0 }
         });
         member.metrics.show(newest);
-        member.health.update(|it| it.newest = Some(newest));
+        let keys = match ledger.agreed().zip(self.timeline.backups.last()) {
+            Some((record, backup)) => record.keys_from(backup.end).map(<[String]>::to_vec),
+            None => Some(Vec::new()),
+        };
+        member.health.update(|it| (it.newest, it.newest_keys) = (Some(newest), keys));
     }
 }

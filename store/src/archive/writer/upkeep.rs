@@ -11,7 +11,7 @@ use super::super::backups::Backups;
 use super::super::catalog::Timeline;
 use super::super::ledger::Ledger;
 use super::super::owner::CHECK_MAX;
-use super::super::record::Published;
+use super::super::record::{MIXED_KEYS, Published};
 use super::super::task::{Member, detached};
 use super::super::{audit, retention};
 use super::Writer;
@@ -119,6 +119,10 @@ impl Writer {
             (record.backed_up, record.backup_recipients) = (record.running, backups.recipients);
         }
         record.adopt(votes);
+        if record.recipients != before.recipients {
+            // The segments after a backup that is running get other keys.
+            backups.recipients = MIXED_KEYS;
+        }
         let saved = ledger.agreed().map_or(record.running, |it| it.running);
         if record != before || record.running.abs_diff(saved) >= 1000 * RELIST.as_secs() {
             ledger.store(&*member.host, record.clone()).await?;
@@ -128,7 +132,7 @@ impl Writer {
         }
         if self.listed.elapsed() >= RELIST || member.health.read(|it| it.listed_check) < check {
             self.relist(member, ledger).await?;
-            self.report(member);
+            self.report(member, ledger);
             member.health.update(|it| it.listed_check = check);
         }
         if self.is_replicated { self.expire(member, ledger).await } else { Ok(()) }

@@ -10,7 +10,7 @@ use pb::response_op::Response;
 use pb::watch_client::WatchClient;
 
 use super::harness::Cluster;
-use crate::apply::meta;
+use crate::meta;
 use crate::engine::metered::Metered;
 use crate::engine::{self, Family};
 

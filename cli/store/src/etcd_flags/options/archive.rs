@@ -37,5 +37,6 @@ pub(super) fn read(flags: &Settings, backup_retention: usize) -> Result<archive:
         Invalid::new("the key", error.to_string(), "a file from age-keygen").at(flags.place("archive-key-file"))
     })?;
     settings.recipients = keys.unwrap_or_default().recipients().to_vec();
+    settings.key_file = key_file.map(Into::into);
     Ok(settings)
 }

@@ -46,5 +46,54 @@ fn grade(report: &Report) -> Vec<Check> {
         }
         _ => format!("reaches {destination}"),
     };
-    report.problems.is_empty().then(|| check(&summary)).into_iter().chain(problems).chain(warnings).collect()
+    let summary = report.problems.is_empty().then(|| check(&summary));
+    summary.into_iter().chain(needed_keys(report)).chain(problems).chain(warnings).collect()
+}
+
+/// Only the leader knows the newest point, and a plain one needs no key.
+fn needed_keys(report: &Report) -> Option<Check> {
+    let check = |finding: &str| Check::new("archive", &report.name, finding);
+    let unknown = |why: &str, advice: &str| {
+        check(&format!("cannot tell which keys the newest point needs, because {why}"))
+            .raise(Level::Warn, format!("keeping the old and the new secret keys, and {advice}"))
+    };
+    report.revision?;
+    match &report.keys[..] {
+        _ if report.is_changing_keys => {
+            Some(unknown("no backup has followed their last change", "running this again after the next backup"))
+        }
+        [] => report.is_encrypted.then(|| unknown("this member does not report them", "upgrading it")),
+        keys => {
+            let keys: Vec<String> = keys.iter().map(|key| shortened(key)).collect();
+            Some(check(&format!("the newest point needs the secret key of {}", keys.join(" or "))))
+        }
+    }
+}
+
+/// A post-quantum key has about 2,000 characters, and an ordinary one 62.
+fn shortened(key: &str) -> String {
+    match key.get(..30).zip(key.get(key.len().saturating_sub(30)..)).filter(|_| key.len() > 62) {
+        Some((start, end)) => format!("{start}…{end}"),
+        None => key.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_keys_of_the_newest_point_are_named_or_said_to_be_unknown() {
+        let graded = |fields: &str| {
+            let report = serde_json::from_str(&format!(r#"{{"revision": 5, {fields}}}"#)).unwrap();
+            needed_keys(&report).map(|it| (it.level, it.finding))
+        };
+        assert_eq!(graded(r#""isEncrypted": false"#), None);
+        let (level, finding) = graded(&format!(r#""keys": ["age1a", "{}"]"#, "b".repeat(2000))).unwrap();
+        assert!(level == Level::Ok && finding.contains("of age1a or bbb") && finding.len() < 200, "{finding}");
+        // The first is the report of 0.5.0.
+        for fields in [r#""isEncrypted": true"#, r#""isChangingKeys": true"#] {
+            assert!(graded(fields).is_some_and(|it| it.0 == Level::Warn && it.1.starts_with("cannot tell")));
+        }
+    }
 }

@@ -96,7 +96,7 @@ fn status(each: &Surveyed, release: &Release) -> Check {
         }
     };
     let role = match status.leader {
-        _ if each.member.is_learner => "learner",
+        _ if each.member.is_learner => "learner (a standby, or not promoted yet)",
         leader if leader == each.member.id => "leader",
         _ => "follower",
     };
@@ -117,5 +117,4 @@ fn status(each: &Surveyed, release: &Release) -> Check {
                 runbook::FULL_QUOTA,
             ),
         )
-        .raise_if(each.member.is_learner, Level::Warn, "`etcdctl member promote`, once it has caught up")
 }

@@ -12,7 +12,7 @@ use futures::future::join_all;
 use super::report::{Check, Level};
 use super::{advice, sampling};
 use crate::etcd_flags::Connection;
-use crate::role::member::survey::{Survey, label};
+use crate::role::member::survey::{Survey, client_of, label};
 
 /// With default flags, a member without a quorum gives its reason after 7 s.
 const READY_TIMEOUT_MIN: Duration = Duration::from_secs(8);
@@ -23,19 +23,22 @@ struct Replica {
 }
 
 pub(super) async fn check(survey: &Survey, connection: &Connection) -> Vec<Check> {
-    let running = survey.members.iter().filter_map(|each| Some((label(&each.member), each.status.as_ref().ok()?)));
+    let running = survey.members.iter().filter_map(|each| Some((&each.member, each.status.as_ref().ok()?)));
     let revision = running.clone().filter_map(|(_, (_, status))| Some(status.header?.revision)).max().unwrap_or(0);
-    let replicas = join_all(running.map(|(subject, (url, _))| ask(subject, url, revision, connection))).await;
+    let asked = running.map(|(member, (url, _))| {
+        ask(label(member), url, member.is_learner.then_some(survey.voter.as_str()), revision, connection)
+    });
+    let replicas = join_all(asked).await;
     let hashes: Vec<_> = replicas.iter().map(|each| compare(each, &replicas, revision)).collect();
     replicas.into_iter().map(|each| each.ready).chain(hashes).collect()
 }
 
-async fn ask(subject: String, url: &str, revision: i64, connection: &Connection) -> Replica {
+async fn ask(subject: String, url: &str, voter: Option<&str>, revision: i64, connection: &Connection) -> Replica {
     let patient =
         Connection { request_timeout: connection.request_timeout.max(READY_TIMEOUT_MIN), ..connection.clone() };
     let page =
         async { sampling::get(&Url::parse(url.trim_end_matches('/'))?, "/readyz?exclude=non_learner", &patient).await };
-    let hash = async { anyhow::Ok(connection.client(&[url.to_owned()])?.hash_kv(revision).await?) };
+    let hash = async { anyhow::Ok(client_of(connection, url, voter)?.hash_kv(revision).await?) };
     Replica { ready: readiness(&subject, page.await), hash: hash.await.map_err(|error| format!("{error:#}")) }
 }
 
@@ -67,6 +70,10 @@ fn compare(replica: &Replica, all: &[Replica], revision: i64) -> Check {
         Err(error) if replica.ready.level == Level::Ok && error.contains("future revision") => {
             return check(format!("it is ready, but lacks revision {revision} of another member"))
                 .raise(Level::Fail, repair);
+        }
+        Err(error) if error.contains("not supported for learner") => {
+            return check("not compared: a learner of etcd, or of Fairlead up to 0.5.0, serves no hash".to_owned())
+                .raise(Level::Warn, "upgrading this member, or `etcdctl member promote`");
         }
         Err(error) => return check(format!("not compared: {error}")).raise(Level::Warn, again),
     };

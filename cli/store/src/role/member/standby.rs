@@ -6,8 +6,9 @@ use std::io::{BufRead as _, IsTerminal as _, Read as _, Write as _};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use fairlead_destination::Destination;
 use fairlead_http::resolve;
-use fairlead_store::archive::bumped_revision;
+use fairlead_store::archive::timeline_of_backup;
 use fairlead_store::config::{Config, InitialCluster, Url};
 use fairlead_store::recovery::{Position, Salvage, Stopped};
 use fairlead_store::restore::Options;
@@ -20,7 +21,8 @@ use super::location::Location;
 use super::recover;
 use crate::etcd_flags::Connection;
 use crate::program;
-use crate::role::snapshot::Scratch;
+use crate::role::runbook;
+use crate::role::snapshot::{Ends, Scratch, choose_revision, note_earlier_timelines};
 
 const CONFIRMATION: &str = "stopped";
 const ANSWER_BYTES_MAX: u64 = 256;
@@ -39,6 +41,9 @@ pub(crate) struct Args {
     /// Do not try the voters' peer URLs, because something other than a member responds there.
     #[arg(long)]
     skip_peer_urls: bool,
+    /// The members' --archive-to. The command says whether it has newer writes, and raises the revision above them.
+    #[arg(long, value_name = "DESTINATION")]
+    archive: Option<String>,
     #[command(flatten)]
     connection: Flags,
 }
@@ -73,14 +78,20 @@ pub(super) fn run(args: &Args, runtime: &Runtime) -> Result<()> {
         "may be lost: every write that the old site acknowledged after revision {revision}, and its last changes of leases, \
          users and permissions. Writes that timed out may appear."
     )?;
+    let timeline = timeline_of_backup(&file);
+    let ends = args.archive.as_deref().map(|it| Ends::read(Destination::open(it), timeline.as_deref()));
+    let ends = ends.unwrap_or_default();
+    writeln!(out, "{}", ends.compare(revision, runbook::RESTORE_ARCHIVE))?;
     if !args.old_site_is_stopped {
         confirm(&Vec::from_iter(voters.map(|it| format!("{:?} ({:x})", it.name, it.id))))?;
         check()?;
     }
 
-    let (mut options, bumped) = (Options::default(), bumped_revision(revision, 1));
+    let known = revision.max(ends.revision).max(stopped.past().revision_max);
+    let (mut options, bumped) = (Options::default(), choose_revision(known, 1, location.server.is_some()));
     options.bump_revision = bumped.abs_diff(revision);
     location.replace(stopped, &file, &config, options)?;
+    note_earlier_timelines(&location.data_dir, timeline.as_slice());
     writeln!(
         out,
         "promoted the standby to a cluster of one; revision {revision} is now {bumped}, and marked as compacted"

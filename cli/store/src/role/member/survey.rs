@@ -1,7 +1,7 @@
 //! Lists a cluster's members and asks each for its status. Contacts only the given endpoints and the client URLs that they list.
 
 use anyhow::Context as _;
-use fairlead_etcd_client::pb;
+use fairlead_etcd_client::{Client, pb};
 use futures::future::join_all;
 
 use crate::etcd_flags::Connection;
@@ -12,6 +12,8 @@ pub(crate) struct Survey {
     pub(crate) members: Vec<Surveyed>,
     /// The URLs at which none of these members responds, but another one.
     pub(crate) outsiders: Vec<(String, pb::ResponseHeader)>,
+    /// The URL of the voter that has listed them.
+    pub(crate) voter: String,
 }
 
 pub(crate) struct Surveyed {
@@ -40,16 +42,26 @@ pub(crate) async fn status(connection: &Connection, url: &str) -> anyhow::Result
     Ok(connection.client(&[url.to_owned()])?.status().await?)
 }
 
+/// A client of `url` alone. A learner takes no login, so the client of one logs in at `voter`.
+pub(crate) fn client_of(connection: &Connection, url: &str, voter: Option<&str>) -> anyhow::Result<Client> {
+    let client = connection.client(&Vec::from_iter(voter.into_iter().chain([url]).map(str::to_owned)))?;
+    client.endpoints().last().and_then(|own| client.only(own)).with_context(|| format!("{url} is no endpoint"))
+}
+
 pub(crate) async fn survey(connection: &Connection) -> anyhow::Result<Survey> {
     let mut urls = connection.urls();
-    let list = list(connection, &urls).await.context("cannot list the members")?;
+    let (list, voter) = list(connection, &urls).await.context("cannot list the members")?;
     let cluster_id = list.header.map_or(0, |header| header.cluster_id);
     for url in list.members.iter().flat_map(|member| &member.client_ur_ls) {
         if !urls.contains(url) {
             urls.push(url.clone());
         }
     }
-    let responses = join_all(urls.iter().map(|url| status(connection, url))).await;
+    let ask = async |url: &String| {
+        let is_learner = list.members.iter().any(|it| it.is_learner && it.client_ur_ls.contains(url));
+        anyhow::Ok(client_of(connection, url, is_learner.then_some(voter.as_str()))?.status().await?)
+    };
+    let responses = join_all(urls.iter().map(ask).collect::<Vec<_>>()).await;
     let status_of = |member: &pb::Member| {
         let mut failure = "it has not started".to_owned();
         for (url, response) in urls.iter().zip(&responses) {
@@ -67,15 +79,15 @@ pub(crate) async fn survey(connection: &Connection) -> anyhow::Result<Survey> {
     let headers = urls.iter().zip(&responses).filter_map(|(url, it)| Some((url.clone(), it.as_ref().ok()?.header?)));
     let is_listed = |id| list.members.iter().any(|member| member.id == id);
     let outsiders = headers.filter(|(_, it)| it.cluster_id != cluster_id || !is_listed(it.member_id)).collect();
-    Ok(Survey { cluster_id, members: members.collect(), outsiders })
+    Ok(Survey { cluster_id, members: members.collect(), outsiders, voter })
 }
 
 /// Asks one endpoint after the other, since a learner rejects the call. Needs no quorum.
-async fn list(connection: &Connection, urls: &[String]) -> anyhow::Result<pb::MemberListResponse> {
+async fn list(connection: &Connection, urls: &[String]) -> anyhow::Result<(pb::MemberListResponse, String)> {
     let mut failures = Vec::new();
     for url in urls {
         match connection.client(std::slice::from_ref(url))?.member_list(false).await {
-            Ok(list) => return Ok(list),
+            Ok(list) => return Ok((list, url.clone())),
             Err(error) => failures.push(format!("{:#}", anyhow::Error::from(error))),
         }
     }

@@ -10,8 +10,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Parser;
 use fairlead_etcd_client::{Channel, Client, ConnectOptions, Options as ClientOptions};
+use fairlead_store::archive::timeline_of_backup;
 use fairlead_store::config::{ClusterState, Config, InitialCluster, Tls, Url};
 use fairlead_store::recovery::{Salvage, Stopped};
+use fairlead_store::restore::set_root_password;
 use fairlead_store::{Options, Seams, Store};
 use tokio::net::UnixStream;
 use tokio_util::sync::CancellationToken;
@@ -22,7 +24,8 @@ use super::settings::{self, Settings};
 use super::volume::Volume;
 use crate::role::member::etcdctl::time_limit;
 use crate::role::process::runtime;
-use crate::role::snapshot;
+use crate::role::runbook;
+use crate::role::snapshot::{self, Ends};
 
 const RETRY: Duration = Duration::from_millis(250);
 
@@ -43,6 +46,9 @@ pub(super) struct Restore {
     /// Keep the revision and the history of a snapshot. Use this only if no client has seen a later revision.
     #[arg(long)]
     keep_revision: bool,
+    /// Give the restored user root the password of the chart's Secret, in place of another or of none.
+    #[arg(long)]
+    set_root_password: bool,
     #[command(flatten)]
     pub(super) patience: Patience,
     /// Further flags of `snapshot restore`, such as --to-time or --key-file.
@@ -88,6 +94,8 @@ fn build(settings: &Settings, volume: &Volume, origin: Origin<'_>, timeout: Dura
         (Origin::Nothing | Origin::Backup(_), true) => bail!("this pod's volume already has data"),
         _ => {}
     }
+    let sets_password = matches!(origin, Origin::Backup(args) if args.set_root_password);
+    ensure!(!sets_password || settings.root_password.is_some(), "--set-root-password needs auth.enabled");
     let runtime = runtime("pod")?;
     // Also before the founding begins, because that stops this pod's member.
     runtime.block_on(check_pods(settings, timeout))?;
@@ -100,13 +108,16 @@ fn build(settings: &Settings, volume: &Volume, origin: Origin<'_>, timeout: Dura
         Origin::Backup(args) if args.source == "-" => {
             let copied = File::create(&file).and_then(|mut to| std::io::copy(&mut std::io::stdin().lock(), &mut to));
             ensure!(copied.context("cannot store the snapshot")? > 0, "standard input is empty; use `kubectl exec -i`");
-            restore(&config, &file, args.keep_revision, &args.flags)?;
+            restore(&config, &file, args.keep_revision, archive_ends(settings, None).revision, &args.flags)?;
         }
-        Origin::Backup(args) => restore(&config, args.source.as_ref(), args.keep_revision, &args.flags)?,
-        Origin::OwnData => {
-            salvage(volume, &file)?;
-            restore(&config, &file, false, &[])?;
+        Origin::Backup(args) => {
+            let known = archive_ends(settings, None).revision;
+            restore(&config, args.source.as_ref(), args.keep_revision, known, &args.flags)?;
         }
+        Origin::OwnData => restore(&config, &file, false, salvage(settings, volume, &file)?, &[])?,
+    }
+    if let Some(password) = settings.root_password.as_ref().filter(|_| sets_password) {
+        set_root_password(&data_dir, password, &settings.member.options.auth).context("cannot set root's password")?;
     }
     runtime.block_on(first_start(settings, config))?;
     // Dropping the runtime waits for the member's blocking tasks.
@@ -150,7 +161,13 @@ fn config(settings: &Settings, scratch: &Path, data_dir: &Path) -> Result<Config
     })
 }
 
-fn salvage(volume: &Volume, file: &Path) -> Result<()> {
+/// Those of the chart's archive, if it has one.
+fn archive_ends(settings: &Settings, own: Option<&str>) -> Ends {
+    settings.member.options.archive.destination.clone().map(|it| Ends::read(Ok(it), own)).unwrap_or_default()
+}
+
+/// Returns the highest revision that the volume and the archive show.
+fn salvage(settings: &Settings, volume: &Volume, file: &Path) -> Result<i64> {
     let open = || match Stopped::open(&volume.data_dir, None) {
         Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => Ok(None),
         opened => Ok(Some(opened?)),
@@ -160,7 +177,9 @@ fn salvage(volume: &Volume, file: &Path) -> Result<()> {
     let saved = stopped.salvage(file, Salvage::Exact).context("cannot read this pod's data")?;
     saved.losses.iter().for_each(|loss| println!("lost: {loss}"));
     println!("continuing from revision {}; writes that never reached this member are lost", saved.revision);
-    Ok(())
+    let ends = archive_ends(settings, timeline_of_backup(file).as_deref());
+    println!("{}", ends.compare(saved.revision, runbook::RESTORE_CHART));
+    Ok(ends.revision.max(stopped.past().revision_max))
 }
 
 #[derive(Parser)]
@@ -170,12 +189,13 @@ struct SnapshotLine {
     snapshot: snapshot::Snapshot,
 }
 
-fn restore(config: &Config, source: &Path, keeps_revision: bool, flags: &[String]) -> Result<()> {
+fn restore(config: &Config, source: &Path, keeps_revision: bool, known: i64, flags: &[String]) -> Result<()> {
     let mut line = vec!["snapshot".to_owned(), "restore".to_owned()];
     // The operator's flags come first, so that they cannot override the others.
     line.extend_from_slice(flags);
-    line.extend((!keeps_revision).then(|| "--bump-above=0".to_owned()));
+    line.extend((!keeps_revision).then(|| "--raise-revision".to_owned()));
     line.extend([
+        format!("--known-revision={known}"),
         format!("--data-dir={}", config.data_dir.display()),
         format!("--name={}", config.name),
         format!("--initial-cluster={}", config.initial_cluster),
@@ -207,15 +227,21 @@ async fn first_start(settings: &Settings, config: Config) -> Result<()> {
         let anonymous = Client::over([("the new member".to_owned(), channel)], options)?;
         let had_auth = anonymous.auth_status().await?.enabled;
         let (Some(password), Some(credentials)) = (&settings.root_password, &settings.connection.credentials) else {
-            ensure!(!had_auth, "the data has auth enabled; set auth.enabled, with its root password");
+            ensure!(
+                !had_auth,
+                "the data has auth enabled; set auth.enabled, with its root password. If root has none, choose one, and \
+                 add --set-root-password to `pod restore`"
+            );
             return Ok(());
         };
-        if had_auth {
-            let advice =
-                "the data has another root password; put that into the Secret, and delete the pods to restart them";
-            return anonymous.authenticate(credentials).await.map(drop).context(advice);
+        if !had_auth {
+            super::auth::enable(&anonymous.with_credentials(credentials.clone()), password).await?;
         }
-        super::auth::enable(&anonymous.with_credentials(credentials.clone()), password).await
+        // Also after enabling auth, which cannot give a password to a root that was added without one.
+        anonymous.authenticate(credentials).await.map(drop).context(
+            "the data has another root password, or none. Put that into the Secret, and delete the pods to restart them; or \
+             add --set-root-password to `pod restore`",
+        )
     };
     let mut running = std::pin::pin!(store.run(stop.clone()));
     let prepared = tokio::select! {

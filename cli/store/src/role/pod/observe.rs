@@ -112,7 +112,7 @@ impl Observation {
             ),
             Reason::NoQuorum if has_survivor && self.view.pods.contains(&Pod::Empty) => format!(
                 "waiting for a quorum. If a majority of the volumes is lost for good, run `kubectl exec POD -- etcd pod recover` on \
-                 the pod with the newest data; see docs/helm.md. Now {pods}"
+                 the pod with the newest data, unless an archive has newer; see docs/helm.md. Now {pods}"
             ),
             Reason::NoQuorum => format!("waiting for a quorum; check the other pods. Now {pods}"),
             Reason::OtherCluster => format!(

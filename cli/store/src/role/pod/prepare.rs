@@ -5,6 +5,7 @@
 //! from the installed size, since pods that do not respond say nothing.
 
 use std::ffi::OsString;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -26,6 +27,9 @@ pub(super) struct Args {
     /// How long to wait for a cluster that cannot shrink safely.
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = time_limit)]
     timeout: Duration,
+    /// The directory that has one for each entry of the chart's `files`.
+    #[arg(long, value_name = "DIR")]
+    files: Option<PathBuf>,
     /// Flags of the members, which are only checked.
     #[arg(last = true)]
     pub(super) flags: Vec<OsString>,
@@ -33,6 +37,7 @@ pub(super) struct Args {
 
 pub(super) async fn run(settings: &Settings, args: &Args) -> Result<()> {
     check_certificate(settings, args.members).context("cannot use the Secret of tls.existingSecret")?;
+    args.files.as_deref().map_or(Ok(()), check_files)?;
     let (began, installed) = (Instant::now(), settings::installed_size()?);
     loop {
         match step(settings, args.members, installed).await {
@@ -74,6 +79,21 @@ async fn step(settings: &Settings, size: usize, installed: usize) -> Result<bool
             seen.describe(settings)
         ),
     }
+}
+
+/// The hook mounts a missing Secret or ConfigMap as an empty directory. A member's pod would wait for it.
+fn check_files(parent: &Path) -> Result<()> {
+    for entry in std::fs::read_dir(parent).with_context(|| format!("cannot list {}", parent.display()))? {
+        let entry = entry?;
+        // The kubelet's own entries begin with two dots.
+        let mut files = std::fs::read_dir(entry.path())?.flatten();
+        ensure!(
+            files.any(|it| !it.file_name().as_encoded_bytes().starts_with(b"..")),
+            "the Secret or ConfigMap of files.{} is empty or missing",
+            entry.file_name().display()
+        );
+    }
+    Ok(())
 }
 
 fn check_certificate(settings: &Settings, size: usize) -> Result<()> {

@@ -5,11 +5,13 @@
 mod changes;
 mod deletions;
 mod drill;
+mod ends;
 mod extract;
 mod hold;
 mod list;
 mod output;
 mod restore;
+mod revision;
 mod save;
 mod source;
 mod status;
@@ -21,7 +23,9 @@ use std::process::ExitCode;
 
 use fairlead_store::archive::{Keys, unpack_backup};
 
+pub(crate) use ends::Ends;
 pub(crate) use output::{Column, Form, print};
+pub(crate) use revision::choose as choose_revision;
 pub(crate) use source::Scratch;
 
 /// Saves, verifies or restores a snapshot.
@@ -88,6 +92,13 @@ fn keys(file: Option<&Path>) -> std::io::Result<Keys> {
 /// A temporary plain copy of a backup from an archive; `None` for any other path.
 pub(crate) fn unpack(path: &Path) -> std::io::Result<Option<tempfile::TempPath>> {
     unpack_backup(path, &path.to_string_lossy(), &keys(None)?, &mut || Ok(std::env::temp_dir()))
+}
+
+/// The data is restored by now, so a failure is only a warning.
+pub(crate) fn note_earlier_timelines(data_dir: &Path, names: &[String]) {
+    if let Err(error) = fairlead_store::archive::note_earlier_timelines(data_dir, names) {
+        eprintln!("warning: without --archive-key-file, the next timeline will not be encrypted: {error}");
+    }
 }
 
 impl Snapshot {

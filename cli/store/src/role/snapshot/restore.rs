@@ -8,16 +8,18 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use fairlead_destination::Destination;
 use fairlead_store::archive::{self, Extracted, Keys, NamedPoint, Point};
 use fairlead_store::config::{Config, InitialCluster, Invalid, Url};
 use fairlead_store::data_dir::initial_ids;
 use fairlead_store::data_dir::{Occupant, has_member, occupant};
-use fairlead_store::recovery::{directory_flags, quoted};
+use fairlead_store::recovery::{Past, Stopped, directory_flags, quoted};
 use fairlead_store::restore::{self, Error, Options, restore_with};
 use fairlead_store::snapshot_file::Summary;
 use serde_json::json;
 
-use super::source::{PointFlags, Scratch, Source, describe};
+use super::source::{PointFlags, Scratch, Source, archive_of, describe};
+use super::{Ends, revision};
 use crate::etcd_flags::UNSTARTED;
 use crate::role::member::location::Location;
 
@@ -57,9 +59,15 @@ pub(crate) struct Restore {
     /// With an archive or --to-revision, a safe bump is the default.
     #[arg(long, default_value_t = 0)]
     bump_revision: u64,
-    /// For `fairlead server`: use the default bump, also above this revision.
+    /// For `fairlead server`: use its default bump, also above this revision.
     #[arg(long, hide = true, conflicts_with = "bump_revision")]
     bump_above: Option<i64>,
+    /// For a pod: use the default bump for a snapshot too.
+    #[arg(long, hide = true)]
+    raise_revision: bool,
+    /// For a pod: a revision that its archive or its former data show.
+    #[arg(long, hide = true, default_value_t = 0)]
+    known_revision: i64,
     /// For `fairlead server`: the data directory that the new one will replace.
     #[arg(long, hide = true)]
     old_data_dir: Option<PathBuf>,
@@ -105,38 +113,44 @@ pub(crate) fn run(flags: &Restore, keys: &Keys, out: &mut impl Write) -> Result<
     let failed = || format!("cannot restore {}", flags.file.display());
     let mut scratch = Scratch::new(Some(&config.data_dir));
     let ids = initial_ids(&config);
-    let (file, extracted) = match Source::open(&flags.file, keys, &mut scratch)? {
+    let source = Source::open(&flags.file, keys, &mut scratch)?;
+    let location = Location::new(&config.data_dir, config.wal_dir.as_deref());
+    let stopped = flags.replace.then(|| location.open()).transpose().with_context(failed)?;
+    let past = replaced(flags, &config, stopped.as_ref()).with_context(failed)?;
+    let (file, extracted) = match source {
         Source::File(file) if flags.point.point() == Point::Newest && flags.point.timeline.is_none() => {
-            if let Some(newest) = flags.bump_above {
-                let revision = fairlead_store::backup::verify(&file).with_context(failed)?.header.revision;
-                let replaced = replaced_revision(flags, &config)?;
-                warn_of_higher(replaced, newest);
-                options.bump_revision = bump(flags, revision, replaced, ids.len());
-            }
+            flags.bump_above.inspect(|newest| warn_of_higher(past.revision, *newest));
             (file, None)
         }
         source => {
-            let replaced = replaced_revision(flags, &config).with_context(failed)?;
             let (directory, point) = (scratch.path()?.to_owned(), &flags.point);
             let file = directory.join("point.db");
             let extracted =
                 source.extract(point, flags.skip_hash_check, keys, &directory, &mut File::create_new(&file)?);
             let extracted = extracted.map_err(|error| scratch.explain(error)).with_context(failed)?;
             if point.point() == Point::Newest {
-                warn_of_newer(flags, &config, replaced, &extracted)?;
+                warn_of_newer(stopped.as_ref(), past.revision, &extracted);
             }
-            options.bump_revision = bump(flags, extracted.revision, extracted.newest_revision.max(replaced), ids.len());
             options.content_id = extracted.point().map(|it| it.digest());
             (file, Some(extracted))
         }
     };
-    let summary = restore(flags, &file, &config, options).with_context(failed)?;
-    let point = extracted.as_ref().and_then(Extracted::point);
-    if let Some(Err(error)) =
-        point.as_ref().or(flags.parent.as_ref()).map(|it| archive::note_parent(&config.data_dir, it))
-    {
-        eprintln!("warning: the next timeline will not name its parent: {error}");
+    let known = extracted.as_ref().map_or(0, |it| it.newest_revision).max(past.revision).max(flags.known_revision);
+    if flags.bump_revision == 0 && (extracted.is_some() || flags.bump_above.is_some() || flags.raise_revision) {
+        let from = extracted.as_ref().map(|it| Ok(it.revision));
+        let from = from.unwrap_or_else(|| restore::revision_of(&file, flags.skip_hash_check)).with_context(failed)?;
+        let archived = archive_of(&flags.file).map_or(0, |(at, _)| Ends::read(Destination::open(&at), None).revision);
+        let known = [from, past.revision_max, archived].into_iter().chain(flags.bump_above).fold(known, i64::max);
+        let is_server = flags.bump_above.is_some() || location.server.is_some();
+        options.bump_revision = revision::choose(known, ids.len(), is_server).abs_diff(from);
     }
+    let summary = restore(flags, &file, &config, options, stopped).with_context(failed)?;
+    let first = summary.header.revision.saturating_add_unsigned(options.bump_revision);
+    // A salvaged backup has the writes in the log.
+    let possible = if flags.max_index.is_some() { 0 } else { past.revision_max };
+    revision::warn_of_repeats(first, options.bump_revision > 0, known, possible);
+    let point = extracted.as_ref().and_then(Extracted::point);
+    note_origin(flags, &config, &file, point.as_ref(), past);
     for (_, id, urls) in &ids {
         super::log("added member", &json!({"added-peer-id": format!("{id:x}"), "added-peer-peer-urls": urls}));
     }
@@ -151,8 +165,7 @@ pub(crate) fn run(flags: &Restore, keys: &Keys, out: &mut impl Write) -> Result<
         config.name
     )?;
     if options.bump_revision > 0 {
-        let bumped = summary.header.revision.saturating_add_unsigned(options.bump_revision);
-        writeln!(out, "bumped the revision to {bumped} and marked it as compacted")?;
+        writeln!(out, "bumped the revision to {first} and marked it as compacted")?;
     }
     if let Some(extracted) = extracted {
         writeln!(out, "the data is {}", describe(&extracted))?;
@@ -195,23 +208,33 @@ fn config(flags: &Restore) -> Config {
     }
 }
 
-/// The revision of the data that is replaced, or 0. An earlier restore may have bumped it, and the source need not know.
-fn replaced_revision(flags: &Restore, config: &Config) -> Result<i64> {
-    let (directory, revision) = if flags.replace {
-        (&config.data_dir, Location::new(&config.data_dir, config.wal_dir.as_deref()).open()?.flushed_revision())
+/// What the data that is replaced shows. An earlier restore may have bumped its revision, and the source need not know.
+fn replaced(flags: &Restore, config: &Config, stopped: Option<&Stopped>) -> Result<Past> {
+    let read = |it: &Stopped| (it.past(), !it.report.problems.is_empty());
+    let (directory, (past, is_damaged)) = if let Some(stopped) = stopped {
+        (&config.data_dir, read(stopped))
     } else {
         // The restore checks this too, but only after a replay that may be long.
         ensure!(!config.data_dir.join("member").exists(), Error::Exists(config.data_dir.display().to_string()));
-        let Some(old) = flags.old_data_dir.as_ref().filter(|it| it.join("member").exists()) else { return Ok(0) };
-        (old, Location::new(old, None).open().ok().and_then(|it| it.flushed_revision()))
+        let Some(old) = flags.old_data_dir.as_ref().filter(|it| it.join("member").exists()) else {
+            return Ok(Past::default());
+        };
+        (old, Location::new(old, None).open().map_or_else(|_| (Past::default(), true), |it| read(&it)))
     };
-    if revision.is_none() && directory.join("member").exists() {
-        eprintln!(
-            "warning: the revision in {} cannot be read, so the bump does not take it into account",
-            directory.display()
-        );
+    if past.revision == 0 && is_damaged && directory.join("member").exists() {
+        eprintln!("warning: the revision in {} cannot be read, so the restored one may be lower", directory.display());
     }
-    Ok(revision.unwrap_or(0))
+    Ok(past)
+}
+
+/// Tells the new cluster's first timeline where it has come from, and so which keys it keeps.
+fn note_origin(flags: &Restore, config: &Config, file: &Path, point: Option<&NamedPoint>, past: Past) {
+    if let Some(Err(error)) = point.or(flags.parent.as_ref()).map(|it| archive::note_parent(&config.data_dir, it)) {
+        eprintln!("warning: the next timeline will not name its parent: {error}");
+    }
+    // A backup of 0.5.0 shows its timeline only by its path.
+    let source = archive::timeline_of_backup(file).or_else(|| Some(archive_of(&flags.file)?.1));
+    super::note_earlier_timelines(&config.data_dir, &Vec::from_iter(past.timelines.into_iter().chain(source)));
 }
 
 fn warn_of_higher(replaced: i64, newest: i64) {
@@ -221,9 +244,8 @@ fn warn_of_higher(replaced: i64, newest: i64) {
 }
 
 /// The log shows the writes that a killed member has not flushed.
-fn warn_of_newer(flags: &Restore, config: &Config, replaced: i64, newest: &Extracted) -> Result<()> {
-    let location = Location::new(&config.data_dir, config.wal_dir.as_deref());
-    let entries = if flags.replace { location.open()?.last_index() } else { 0 };
+fn warn_of_newer(stopped: Option<&Stopped>, replaced: i64, newest: &Extracted) {
+    let entries = stopped.map_or(0, Stopped::last_index);
     let beyond = newest.position.map_or(0, |it| entries.saturating_sub(it.entry));
     warn_of_higher(replaced, newest.revision);
     if replaced <= newest.revision && beyond > 0 {
@@ -231,32 +253,22 @@ fn warn_of_newer(flags: &Restore, config: &Config, replaced: i64, newest: &Extra
             "warning: the replaced member's log has {beyond} entries beyond the source's end; any writes in them are not restored"
         );
     }
-    Ok(())
 }
 
-/// What to add to `revision`, when clients may have seen `known`.
-fn bump(flags: &Restore, revision: i64, known: i64, members: usize) -> u64 {
-    if flags.bump_revision == 0 {
-        let known = known.max(revision).max(flags.bump_above.unwrap_or(0));
-        return archive::bumped_revision(known, members).abs_diff(revision);
-    }
-    // It is no error: the other members may have been started already, and have begun their timeline.
-    if revision.saturating_add_unsigned(flags.bump_revision) <= known {
-        eprintln!(
-            "warning: revisions up to {known} have existed, above the bumped one; restart any client that has seen them before this restore"
-        );
-    }
-    flags.bump_revision
-}
-
-fn restore(flags: &Restore, file: &Path, config: &Config, options: Options) -> Result<Summary> {
+fn restore(
+    flags: &Restore,
+    file: &Path,
+    config: &Config,
+    options: Options,
+    stopped: Option<Stopped>,
+) -> Result<Summary> {
     let unstarted = config.data_dir.join(UNSTARTED);
     let has_served = flags.replace
         && occupant(&config.data_dir) == Occupant::Fairlead
         && has_member(&config.data_dir)
         && !unstarted.exists();
-    let summary = if flags.replace {
-        replace(flags, file, config, options)?
+    let summary = if let Some(stopped) = stopped {
+        replace(flags, file, config, options, stopped)?
     } else {
         restore_with(file, config, restore::engine(), options)?
     };
@@ -266,9 +278,8 @@ fn restore(flags: &Restore, file: &Path, config: &Config, options: Options) -> R
     Ok(summary)
 }
 
-fn replace(flags: &Restore, file: &Path, config: &Config, options: Options) -> Result<Summary> {
+fn replace(flags: &Restore, file: &Path, config: &Config, options: Options, stopped: Stopped) -> Result<Summary> {
     let location = Location::new(&config.data_dir, config.wal_dir.as_deref());
-    let stopped = location.open()?;
     ensure!(
         flags.max_index.is_none_or(|max| stopped.last_index() <= max),
         "nothing was changed: the member is at Raft index {}, above --max-index. It has run since the backup was salvaged, \

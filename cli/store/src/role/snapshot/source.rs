@@ -44,6 +44,14 @@ pub(super) fn url(path: &Path) -> Option<&str> {
     path.to_str().filter(|text| is_url(text))
 }
 
+/// The archive and the timeline, if `path` has the form of an archived backup's.
+pub(super) fn archive_of(path: &Path) -> Option<(String, String)> {
+    let path = if url(path).is_some() { path.to_owned() } else { path.canonicalize().ok()? };
+    let timeline = path.parent().filter(|it| it.ends_with("backups"))?.parent()?;
+    let name = timeline.file_name()?.to_str().filter(|name| name.starts_with("timeline-"))?;
+    Some((timeline.parent()?.to_str()?.to_owned(), name.to_owned()))
+}
+
 pub(super) fn destination(location: &str) -> Result<Destination> {
     Ok(patient(&Destination::open(location)?))
 }

@@ -3,10 +3,12 @@
 mod directories;
 mod discovery;
 mod doctor;
+mod encryption;
 mod memory;
 mod quorum;
 mod recover;
 mod replace;
+mod revisions;
 mod salvage;
 mod standby;
 mod systemd;
@@ -81,6 +83,21 @@ async fn etcdctl(line: &str) -> String {
     });
     assert!(succeeds.await, "etcdctl {line}: {last:?}");
     last.unwrap().stdout
+}
+
+/// Waits until a timeline in the directory `archive` of `node` ends at `revision`.
+async fn archived(node: &Node, revision: i64) {
+    let (mut listed, end) = (String::new(), format!(" to {revision}, "));
+    let is_there = async || {
+        listed = finish(&mut fairlead(node, "snapshot ls archive")).await.stdout;
+        listed.contains(&end)
+    };
+    assert!(eventually(is_there).await, "{revision}: {listed}\n{}", node.log());
+}
+
+/// The flags with which a restore makes `node` a cluster of one.
+fn alone(node: &Node) -> String {
+    format!("--initial-advertise-peer-urls={0} --initial-cluster=default={0}", url(node.peer_port))
 }
 
 /// Starts a real etcd with the URLs and the directory of `node`.

@@ -8,7 +8,7 @@ use fairlead_proto::peer::{FilePiece, HeldFile, OfferedFile};
 use tempfile::TempDir;
 
 use super::{PIECE_BYTES, checksum, is_needed};
-use crate::apply::meta;
+use crate::meta;
 use crate::engine::Family;
 use crate::raft::storage::state_dir::StateDir;
 

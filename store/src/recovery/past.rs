@@ -1,0 +1,111 @@
+//! What a stopped member's directory shows of its cluster's past, for a restore that takes its place.
+//!
+//! The members that earlier restores and repairs have set aside count too, so that a second restore knows all that the first did.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+
+use super::Stopped;
+use crate::apply::{Command, LogReader, Logged};
+use crate::meta;
+use crate::engine::damaged::Damaged;
+use crate::engine::{Family, schema};
+use crate::raft::offline::{Content, content};
+use crate::{migration, mvcc};
+
+/// The newest so many of the members that were set aside are read.
+const SET_ASIDE_MAX: usize = 16;
+
+/// As far as it is readable.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Past {
+    /// The highest revision that has certainly existed, or 0.
+    pub revision: i64,
+    /// The highest one that may have existed: a member that was killed has its last writes only in the log.
+    pub revision_max: i64,
+    /// The timelines in an archive, newest first.
+    pub timelines: Vec<String>,
+}
+
+/// A state at its last flush.
+#[derive(Default)]
+struct Flushed {
+    revision: Option<i64>,
+    timeline: Option<String>,
+}
+
+impl Flushed {
+    fn read(generations: &[PathBuf]) -> Flushed {
+        let mut flushed = Flushed::default();
+        for state in generations.iter().flat_map(|generation| Damaged::open(generation)) {
+            let scanned = state.scan(Family::Meta, &mut |key, value| {
+                if key == schema::META_MVCC {
+                    let state = mvcc::State::decode(Bytes::copy_from_slice(value));
+                    flushed.revision = flushed.revision.max(state.map(|it| it.revision));
+                } else if key == meta::ARCHIVE {
+                    flushed.timeline = migration::timeline_of_record(value);
+                }
+                Ok(())
+            });
+            scanned.ok();
+        }
+        flushed
+    }
+}
+
+fn directories(parent: &Path) -> Vec<PathBuf> {
+    fs::read_dir(parent).into_iter().flatten().flatten().map(|it| it.path()).filter(|it| it.is_dir()).collect()
+}
+
+fn may_make_revision(logged: &Logged) -> bool {
+    use Command::{DeleteRange, LeaseExpire, LeaseRevoke, Put, Txn};
+    // The reader does not know the permissions from before the log.
+    let (Logged::Permitted(command) | Logged::Denied(command)) = logged else { return false };
+    matches!(command, Put(_) | DeleteRange(_) | Txn(_) | LeaseRevoke(_) | LeaseExpire { .. })
+}
+
+impl Stopped {
+    /// The revision of the state at its last flush, if that is readable.
+    #[must_use]
+    pub fn flushed_revision(&self) -> Option<i64> {
+        Flushed::read(&self.generations().ok()?).revision
+    }
+
+    /// Reads this member, and those that were set aside beside it.
+    #[must_use]
+    pub fn past(&self) -> Past {
+        let own = Flushed::read(&self.generations().unwrap_or_default());
+        let with_log = own.revision.unwrap_or(1).saturating_add(self.unflushed_writes());
+        let earlier = self.set_aside_members().into_iter().map(|it| Flushed::read(&directories(&it.join("state"))));
+        let all: Vec<Flushed> = std::iter::once(own).chain(earlier).collect();
+        let revision = all.iter().filter_map(|it| it.revision).max().unwrap_or(0);
+        let timelines = all.into_iter().filter_map(|it| it.timeline).collect();
+        Past { revision, revision_max: revision.max(with_log), timelines }
+    }
+
+    /// Newest first.
+    fn set_aside_members(&self) -> Vec<PathBuf> {
+        let dated = |path: PathBuf| {
+            let name = path.file_name()?.to_str()?;
+            let time = name.strip_prefix("member.old-").or(name.strip_prefix("member.damaged-"))?;
+            Some((time.parse::<u64>().ok()?, path))
+        };
+        let mut members: Vec<_> = directories(&self.workplace()).into_iter().filter_map(dated).collect();
+        members.sort();
+        members.into_iter().rev().take(SET_ASIDE_MAX).map(|(_, path)| path).collect()
+    }
+
+    fn unflushed_writes(&self) -> i64 {
+        let (applied, mut reader, mut count) = (self.report.applied.map(|it| it.index), LogReader::default(), 0);
+        for entry in self.log().entries.values().filter(|it| Some(it.id.index) > applied) {
+            if let Ok(Content::Commands(commands)) = content(entry) {
+                let requests = reader.read(entry.id.index, commands).unwrap_or_default();
+                count += requests.iter().filter(|it| may_make_revision(it)).count() as i64;
+            }
+        }
+        count
+    }
+}
