@@ -195,9 +195,8 @@ fn a_new_vote_fails_the_rounds_in_flight() {
 
 #[test]
 fn a_restarted_leader_does_not_lead() {
-    let stored = Some(Vote::new_committed(TERM, 1));
-    let (own, other) = (Observed::new(stored).position(), Observed::new(stored).position());
-    assert_eq!((own.term, own.leader, other.leader), (TERM, None, Some(1)));
+    let position = Observed::new(Some(Vote::new_committed(TERM, 1))).position();
+    assert_eq!((position.term, position.leader), (TERM, None));
 }
 
 #[test]
