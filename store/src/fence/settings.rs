@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub const RELEASES_PARAMETER: &str = "etcd";
 
 /// The most releases that one request gets a report on.
-pub(super) const RELEASES_MAX: usize = 8;
+pub(crate) const RELEASES_MAX: usize = 8;
 
 /// One member's settings, for one release of etcd.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ type Describe = dyn Fn(&str, u64) -> Option<EtcdSettings> + Send + Sync;
 
 /// Works out [`EtcdSettings`].
 #[derive(Clone)]
-pub struct SettingsSource(pub(super) Arc<Describe>);
+pub struct SettingsSource(pub(crate) Arc<Describe>);
 
 impl SettingsSource {
     /// `describe` gets a release, and the most bytes that etcd's database will have. It may block, and returns `None` for a

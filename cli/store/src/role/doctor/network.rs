@@ -66,7 +66,7 @@ fn round_trip(url: &Url, time: Duration, config: &Config) -> Check {
         url,
         format!("{time:.1?}, for a heartbeat of {heartbeat:?} and an election timeout of {election:?}"),
     )
-    .raise_if(time * 2 > election, Level::Fail, &advice)
+    .raise_if(time * 3 > election * 2, Level::Fail, &advice)
     .raise_if(time > heartbeat || time * 10 > election, Level::Warn, &advice)
 }
 
@@ -95,7 +95,7 @@ mod tests {
     fn round_trips_are_graded_against_the_timing_and_clocks_only_by_what_is_certain() {
         let url = Url::localhost(1);
         let level = |millis| round_trip(&url, Duration::from_millis(millis), &Config::default()).level;
-        assert_eq!([90, 110, 600].map(level), [Level::Ok, Level::Warn, Level::Fail]);
+        assert_eq!([90, 110, 600, 700].map(level), [Level::Ok, Level::Warn, Level::Warn, Level::Fail]);
         let level = |(min, max)| clock(&url, Some(Offset { min, max })).level;
         assert_eq!([(-900, 3_000), (1_001, 1_050), (-1_050, -1_001)].map(level), [Level::Ok, Level::Warn, Level::Warn]);
     }
