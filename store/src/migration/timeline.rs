@@ -6,8 +6,8 @@ use serde::Deserialize;
 
 use super::backend::Backend;
 use super::{buckets, is_database};
-use crate::meta;
 use crate::engine::{self, Batch, Engine, Family};
+use crate::meta;
 
 const NAME_BYTES_MAX: usize = 64;
 

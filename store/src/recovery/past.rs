@@ -9,9 +9,9 @@ use bytes::Bytes;
 
 use super::Stopped;
 use crate::apply::{Command, LogReader, Logged};
-use crate::meta;
 use crate::engine::damaged::Damaged;
 use crate::engine::{Family, schema};
+use crate::meta;
 use crate::raft::offline::{Content, content};
 use crate::{migration, mvcc};
 

@@ -141,6 +141,7 @@ fn a_state_that_is_incomplete_or_too_old_is_rejected() {
     for (change, reason) in [(incomplete, "revision 195 is missing"), (old, "9 log entries instead of at least 10")] {
         let ((from, _sender), (to, _receiver)) = (filled(), empty());
         from.engine().write(change).unwrap();
+        from.engine().flush().unwrap();
         let rejection = transfer(&from, &to, |_| {}).0.err().unwrap();
         assert!(matches!(&rejection, Rejection::Damaged(text) if text.contains(reason)), "{rejection}");
     }

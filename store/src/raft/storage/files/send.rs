@@ -8,8 +8,8 @@ use fairlead_proto::peer::{FilePiece, HeldFile, OfferedFile};
 use tempfile::TempDir;
 
 use super::{PIECE_BYTES, checksum, is_needed};
-use crate::meta;
 use crate::engine::Family;
+use crate::meta;
 use crate::raft::storage::state_dir::StateDir;
 
 /// Hard links to the state's files. Dropping it removes them, which blocks.
