@@ -1,7 +1,7 @@
 #!/usr/bin/python3 -B
-"""Takes the README's two screenshots: screenshots.py docs/images. With --all, every page: empty and full, light and dark, wide and narrow.
+"""Takes the manual's two screenshots: screenshots.py docs/images. With --all, every page: empty and full, light and dark, wide and narrow.
 
-Run it as root, for real containers. The README's pictures use the font Inter (Debian: fonts-inter)."""
+Run it as root, for real containers. These pictures use the font Inter (Debian: fonts-inter)."""
 
 import json
 import sys
