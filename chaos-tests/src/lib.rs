@@ -27,4 +27,5 @@ pub mod scenario;
 pub mod shrink;
 #[cfg(feature = "simulation")]
 pub mod simulation;
+pub mod sweep;
 pub mod traffic;

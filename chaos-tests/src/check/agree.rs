@@ -103,13 +103,7 @@ pub(super) fn branch(settled: &Settled, revision: i64, request: &Request, told: 
 fn ranged(settled: &Settled, partial: bool, revision: i64, told: &Ranged, expected: &Ranged) -> Agreement {
     if partial && !settled.exact {
         return if settled.gaps.is_empty() {
-            Agreement::Differs(format!(
-                "the response has {} of {} keys, expected {} of {}",
-                told.kvs.len(),
-                told.count,
-                expected.kvs.len(),
-                expected.count
-            ))
+            Agreement::Differs(page_difference(revision, told, expected))
         } else {
             Agreement::Excused
         };
@@ -123,6 +117,21 @@ fn ranged(settled: &Settled, partial: bool, revision: i64, told: &Ranged, expect
             }
         },
     )
+}
+
+/// The first field in which two different pages differ.
+fn page_difference(revision: i64, told: &Ranged, expected: &Ranged) -> String {
+    let ([has, of], [wanted, among]) = [told, expected].map(|it| [it.kvs.len() as i64, it.count]).into();
+    match told.kvs.iter().zip(&expected.kvs).find(|(told, expected)| told != expected) {
+        _ if (has, of) != (wanted, among) => {
+            format!("the response has {has} of {of} keys, expected {wanted} of {among}")
+        }
+        Some((told, expected)) => {
+            let [told, expected] = [told, expected].map(|kv| told_key(Some(kv), &kv.key));
+            format!("the response has {told}, but at revision {revision} there is {expected}")
+        }
+        None => format!("the response wrongly has more = {}", told.more),
+    }
 }
 
 fn count(settled: &Settled, told: i64, expected: i64) -> Agreement {
@@ -186,9 +195,12 @@ fn key_value(settled: &Settled, revision: i64, told: Option<&KeyValue>, expected
 pub(super) fn told_key(kv: Option<&KeyValue>, key: &str) -> String {
     match kv {
         None => format!("no {key:?}"),
-        Some(kv) => format!(
-            "{key:?} = {:?} (mod {}, create {}, version {})",
-            kv.value, kv.mod_revision, kv.create_revision, kv.version
-        ),
+        Some(kv) => {
+            let lease = if kv.lease == 0 { String::new() } else { format!(", lease {}", kv.lease) };
+            format!(
+                "{key:?} = {:?} (mod {}, create {}, version {}{lease})",
+                kv.value, kv.mod_revision, kv.create_revision, kv.version
+            )
+        }
     }
 }

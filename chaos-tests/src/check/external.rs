@@ -38,6 +38,12 @@ pub(super) fn verdict(checker: &Checker, evidence: &Evidence<'_>, external: &Ext
         (12, None) => liveness(evidence),
         (27, Some(bound)) => events::check(evidence, &calm(), bound).and(usual()),
         (30, Some(bound)) => usual().and(expiry::check(evidence, &calm(), bound)),
+        (35, _) => match usual() {
+            Verdict::Valid { note, .. } => {
+                Verdict::Valid { judged: 0, note: Some(format!("only measured: {}", note.unwrap_or_default())) }
+            }
+            other => other,
+        },
         _ => usual(),
     };
     let sentence = match &mut verdict {

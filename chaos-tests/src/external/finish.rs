@@ -10,14 +10,28 @@ use tokio::time::{Instant, sleep};
 use super::Subject as _;
 use super::preflight::Endpoint;
 use super::run::Context;
-use crate::history::{Answer, Put, Range, Request};
-use crate::traffic::etcd::Session;
+use crate::history::{Answer, Code, Put, Range, Request};
+use crate::traffic::etcd::{Session, Told};
 
 /// Keys of one final read, whose response has to fit a line of the history.
 const PAGE_KEYS: i64 = 500;
 /// Of more leases than this most have expired, and one list is cheaper than revoking each.
 const REVOKED_UNLISTED_MAX: usize = 256;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// Reads at the oldest revision that it can find. That proves to the checkers which revisions no other client has compacted.
+pub(super) async fn read_oldest(context: &Context) {
+    let Some(endpoint) = context.endpoints.first() else { return };
+    let (seats, timeout) = (std::slice::from_ref(&endpoint.seat), context.settings.load_timeout);
+    let mut session = Session::open(&context.recorder, seats, 0, true, timeout).expect("the seat has a channel");
+    let mut read =
+        async |revision| session.ask(Request::Range(Range { key: "~".to_owned(), revision, ..Range::default() })).await;
+    let Some(newest) = read(0).await.revision() else { return };
+    let mut revision = context.endpoints.iter().map(|it| it.header.revision).max().unwrap_or(newest);
+    while matches!(read(revision).await, Told::Failed(it) if it.code == Code::Compacted) && revision + 1 < newest {
+        revision = revision.midpoint(newest);
+    }
+}
 
 /// Writes once and reads all of the run's keys through each endpoint. Returns the last write's revision if all served.
 pub(super) async fn audit(context: &Context, patience: Duration) -> Option<i64> {

@@ -247,6 +247,7 @@ async fn record(context: &Arc<Context>, interrupt: &CancellationToken) -> Result
     let ((), recovered) = tokio::join!(load, faults);
     if recovered.is_ok() && !context.stop.is_cancelled() {
         closing::run(context, &probes).await;
+        context.stop.run_until_cancelled(finish::read_oldest(context)).await;
     }
     let patience = if recovered.is_ok() { settings.schedule.recovery_timeout } else { Duration::ZERO };
     recovered.unwrap_or_else(|why| context.doubt(why));

@@ -70,6 +70,9 @@ pub(crate) const WITNESS_WITHIN: Duration = Duration::from_secs(40);
 /// How long it may take to be undone; a member that starts replays its log.
 pub(crate) const HEAL_WITHIN: Duration = Duration::from_secs(60);
 
+/// The witnessed figure that has the mean time of a delayed sync or round trip.
+pub(crate) const MEASURED_MS: &str = "measured_ms";
+
 /// One fault of a run.
 #[tonic::async_trait]
 pub(crate) trait Fault: Send {

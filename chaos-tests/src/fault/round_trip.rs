@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use super::partition::Cut;
-use super::{Error, Fault, Ground, figures};
-use crate::cluster::proxy::LinkState;
+use super::{Error, Fault, Ground, MEASURED_MS, figures};
+use crate::cluster::proxy::{Delays, LinkState};
 use crate::history::Figures;
 use crate::traffic::etcd::probe::Probes;
 
@@ -15,12 +15,13 @@ pub(super) struct RoundTrip {
     ms: u64,
     idle: bool,
     cut: Cut,
+    before: Delays,
     probes: Option<Probes>,
 }
 
 impl RoundTrip {
     pub(super) fn new(number: u64, ms: u64, idle: bool) -> RoundTrip {
-        RoundTrip { number, ms, idle, cut: Cut::new(number), probes: None }
+        RoundTrip { number, ms, idle, cut: Cut::new(number), before: Delays::default(), probes: None }
     }
 }
 
@@ -30,6 +31,7 @@ impl Fault for RoundTrip {
         let names = ground.names();
         let pairs = names.iter().flat_map(|from| names.iter().map(move |to| (from.clone(), to.clone())));
         let links = pairs.filter(|(from, to)| from != to).collect();
+        self.before = ground.cluster.links().delays();
         self.cut.impose(ground, links, LinkState::Delay(Duration::from_millis(self.ms) / 2));
         let probes = Probes::start(&ground.recorder, &ground.seats(), self.number, self.idle.then_some(&ground.lull));
         self.probes = Some(probes.map_err(|error| Error::Member {
@@ -45,6 +47,8 @@ impl Fault for RoundTrip {
             0 => return Err(Error::NoEffect("nothing was delayed".to_owned())),
             late => figures([("late", late)]),
         };
+        let one_way = ground.cluster.links().delays().mean_since(self.before);
+        seen.extend(one_way.into_iter().flat_map(|it| figures([(MEASURED_MS, (2 * it).as_millis() as u64)])));
         // Some faults act before they are recorded as applied, so the history alone does not show every overlap.
         if let Some(alone) = ground.activity.alone_for(self.number) {
             seen.extend(figures([("alone_ms", alone.as_millis() as u64)]));

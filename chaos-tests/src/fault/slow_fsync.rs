@@ -1,7 +1,7 @@
 //! F-56: each fsync and fdatasync of a member is held: the gray disk. By strace.
 
 use super::tracer::Tracer;
-use super::{Error, Fault, Ground, figures};
+use super::{Error, Fault, Ground, MEASURED_MS, figures};
 use crate::history::Figures;
 
 pub(super) struct SlowFsync {
@@ -29,7 +29,11 @@ impl Fault for SlowFsync {
         let held: Vec<u64> = self.tracers.iter().map(Tracer::injected).collect();
         match held.iter().min() {
             None | Some(0) => Err(Error::NoEffect("a member has synced nothing meanwhile".to_owned())),
-            Some(least) => Ok(figures([("held", held.iter().sum()), ("held_least", *least)])),
+            Some(least) => {
+                let seconds: Vec<f64> = self.tracers.iter().flat_map(Tracer::held_seconds).collect();
+                let mean_ms = 1_000.0 * seconds.iter().sum::<f64>() / seconds.len().max(1) as f64;
+                Ok(figures([("held", held.iter().sum()), ("held_least", *least), (MEASURED_MS, mean_ms as u64)]))
+            }
         }
     }
 

@@ -53,7 +53,7 @@ impl Tracer {
             return Err(Error::NoEffect(format!("{name} has no thread named {prefix}*")));
         }
         let mut strace = Command::new("strace")
-            .args(["-qq", "-e", "trace=fsync,fdatasync", "-e"])
+            .args(["-qq", "-T", "-e", "trace=fsync,fdatasync", "-e"])
             .arg(format!("inject=fsync,fdatasync:{inject}"))
             .arg("-o")
             .arg(&output)
@@ -88,6 +88,12 @@ impl Tracer {
     pub(super) fn injected(&self) -> u64 {
         let lines = fs::read_to_string(&self.output).unwrap_or_default();
         lines.lines().filter(|line| line.contains("(DELAYED)") || line.contains("(INJECTED)")).count() as u64
+    }
+
+    /// How long each call that it has held took, in seconds.
+    pub(super) fn held_seconds(&self) -> Vec<f64> {
+        let lines = fs::read_to_string(&self.output).unwrap_or_default();
+        lines.lines().filter_map(|line| line.split_once("(DELAYED) <")?.1.strip_suffix('>')?.parse().ok()).collect()
     }
 
     /// Whether it is attached to this member, and has seen a sync begin.

@@ -5,8 +5,8 @@
 use super::{Code, Outcome};
 
 /// The lock and election services report an expired lease without a gRPC code of its own.
-pub(crate) const LEASE_EXPIRED: [&str; 3] =
-    ["requested lease not found", "session is expired", "lost before its token"];
+pub(crate) const LEASE_EXPIRED: [&str; 4] =
+    ["requested lease not found", "session is expired", "election: not leader", "lost before its token"];
 
 impl Outcome {
     /// Whether this is an error that a healthy store returns too.

@@ -3,9 +3,10 @@
 use std::future::Future;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::{Planned, Role};
 use crate::cluster::process::State;
@@ -23,14 +24,26 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 pub(crate) struct Done {
     /// Faults whose effect was seen.
     pub(crate) witnessed: u64,
+    /// What was seen of the last of them.
+    pub(crate) figures: Figures,
     /// Faults that were not exercised, with the reason.
     pub(crate) missed: Vec<String>,
     /// Faults that could not be undone: the run has to end.
     pub(crate) stuck: Vec<String>,
 }
 
+/// Carries out a schedule in place of [`execute`], with further steps of its own.
+pub(crate) trait Nemesis: Sync {
+    fn execute<'a>(&'a self, ground: &'a Ground, schedule: &'a [Planned]) -> BoxFuture<'a, Done>;
+}
+
 /// Carries out the whole schedule and undoes all of it.
 pub(crate) async fn execute(ground: &Ground, schedule: &[Planned]) -> Done {
+    execute_until(ground, schedule, &CancellationToken::new()).await
+}
+
+/// As [`execute`], but `end` cuts short the time for which each fault is in force.
+pub(crate) async fn execute_until(ground: &Ground, schedule: &[Planned], end: &CancellationToken) -> Done {
     for planned in schedule {
         let step = FaultStep::Planned {
             kind: planned.fault.id().to_owned(),
@@ -42,11 +55,11 @@ pub(crate) async fn execute(ground: &Ground, schedule: &[Planned]) -> Done {
     let begun = Instant::now();
     // However late a fault is undone: the next that takes a member down waits for it.
     let exclusive = Semaphore::new(1);
-    let each = schedule.iter().map(|planned| one(ground, planned, begun, &exclusive));
+    let each = schedule.iter().map(|planned| one(ground, planned, begun, &exclusive, end));
     let mut done = Done::default();
     for end in join_all(each).await {
         match end {
-            End::Witnessed => done.witnessed += 1,
+            End::Witnessed(figures) => (done.witnessed, done.figures) = (done.witnessed + 1, figures),
             End::Missed(why) => done.missed.push(why),
             End::Stuck(why) => done.stuck.push(why),
         }
@@ -55,12 +68,18 @@ pub(crate) async fn execute(ground: &Ground, schedule: &[Planned]) -> Done {
 }
 
 enum End {
-    Witnessed,
+    Witnessed(Figures),
     Missed(String),
     Stuck(String),
 }
 
-async fn one(ground: &Ground, planned: &Planned, begun: Instant, exclusive: &Semaphore) -> End {
+async fn one(
+    ground: &Ground,
+    planned: &Planned,
+    begun: Instant,
+    exclusive: &Semaphore,
+    end: &CancellationToken,
+) -> End {
     sleep_until(begun + Duration::from_millis(planned.at_ms)).await;
     let _permit = match planned.fault.takes_down() {
         true => Some(exclusive.acquire().await.expect("it is never closed")),
@@ -87,15 +106,15 @@ async fn one(ground: &Ground, planned: &Planned, begun: Instant, exclusive: &Sem
         Ok((on, figures)) => {
             let members = on.iter().map(|name| ground.number(name)).collect();
             ground.recorder.fault(planned.number, FaultStep::Applied { members, figures });
-            sleep(Duration::from_millis(planned.for_ms)).await;
+            end.run_until_cancelled(sleep(Duration::from_millis(planned.for_ms))).await;
             witness(ground, planned.number, &on, fault.as_mut()).await
         }
     };
     let what = format!("fault {} ({})", planned.number, planned.fault.id());
     let end = match seen {
         Ok(figures) => {
-            ground.recorder.fault(planned.number, FaultStep::Witnessed { figures });
-            End::Witnessed
+            ground.recorder.fault(planned.number, FaultStep::Witnessed { figures: figures.clone() });
+            End::Witnessed(figures)
         }
         Err(error) => {
             ground.recorder.fault(planned.number, FaultStep::Missed { why: error.to_string() });
@@ -122,7 +141,7 @@ async fn operate(ground: &Ground, planned: &Planned) -> End {
     let (number, time) = (planned.number, Duration::from_millis(planned.for_ms));
     let operation = planned.fault.operation().expect("only an operation has no fault to build");
     match ground.operator.perform(ground, number, operation, time).await {
-        Ok(()) => End::Witnessed,
+        Ok(()) => End::Witnessed(Figures::new()),
         Err(why) => End::Stuck(format!("fault {number} ({}): {why}", operation.id())),
     }
 }

@@ -10,7 +10,7 @@ mod expand;
 mod operations;
 mod role;
 
-pub(crate) use execute::{Done, execute};
+pub(crate) use execute::{Done, Nemesis, execute, execute_until};
 pub use expand::{Menu, expand};
 pub(crate) use operations::draw_operations;
 pub use role::Role;

@@ -14,6 +14,7 @@ use crate::history::names::Names;
 use crate::history::{Line, SIMULATION};
 use crate::run::{Verdict, overall};
 use crate::scenario::Expected;
+use crate::sweep::SCENARIO_PREFIX as SWEEP_PREFIX;
 
 /// The version of the JSON's form.
 pub const SUMMARY_SCHEMA: u32 = 1;
@@ -199,7 +200,7 @@ fn reproduce(facts: &Facts<'_>, scenario: &str, judged: &[Judged], file: &str) -
     let target = format!("--target {}", quoted(&header.target));
     let program = quoted(crate::program::name());
     let command = |what, command| Reproduce { what, command };
-    let can_replay = header.plan.is_some() && External::of(header).is_none();
+    let can_replay = header.plan.is_some() && External::of(header).is_none() && !scenario.starts_with(SWEEP_PREFIX);
     let mut all = Vec::new();
     if header.target == SIMULATION {
         let run = format!("FAIRLEAD_SEEDS={} make test TEST=every_seed", header.seed);

@@ -15,8 +15,8 @@ use super::run_plan::{DRAIN, close, doubt, recorder_with, start};
 use super::target::Candidate;
 use super::{Error, Options, Plan, finals, left, liveness, logs, restore, watcher};
 use crate::cluster::process::Cluster;
-use crate::fault::Ground;
 use crate::fault::ledger::{Ledger, Process, Undo, undo_abandoned};
+use crate::fault::{Ground, MEASURED_MS};
 use crate::history::{MemberStep, Phase, Put, Range, Request};
 use crate::nemesis::{Planned, execute};
 use crate::record::Recorder;
@@ -89,8 +89,17 @@ impl Host {
     /// # Errors
     /// Why it had no effect, or could not be undone.
     pub async fn inject(&self, planned: &Planned) -> Result<(), String> {
+        self.inject_measured(planned).await.map(drop)
+    }
+
+    /// As [`Host::inject`], and returns the milliseconds that a slow sync or a round trip really took.
+    ///
+    /// # Errors
+    /// Why it had no effect, or could not be undone.
+    pub async fn inject_measured(&self, planned: &Planned) -> Result<Option<u64>, String> {
         let done = execute(&self.ground, std::slice::from_ref(planned)).await;
-        done.stuck.into_iter().chain(done.missed).next().map_or(Ok(()), Err)
+        let measured = done.figures.get(MEASURED_MS).map(|ms| ms.unsigned_abs());
+        done.stuck.into_iter().chain(done.missed).next().map_or(Ok(measured), Err)
     }
 
     /// Completes the history with the liveness phase, final reads and hashes. The members run on. A second call does nothing.

@@ -32,5 +32,6 @@ pub(crate) use outcome::overall;
 pub use outcome::{Ran, Verdict, check_file, judge_history};
 pub use plan::Plan;
 pub(crate) use restore::output;
+pub(crate) use run_plan::run_with;
 pub use run_plan::{Options, replay_plan, run};
 pub use workers::with_workers;

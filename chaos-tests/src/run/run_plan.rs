@@ -18,7 +18,7 @@ use crate::fault::{self, Firewall, Ground, Incident, Operation, Sickness};
 use crate::history::archive::Listing;
 use crate::history::external::External;
 use crate::history::{Entry, Event, Header, MemberStep, Phase, SCHEMA};
-use crate::nemesis::{Done, Planned, execute};
+use crate::nemesis::{Done, Nemesis, Planned, execute};
 use crate::operate::{Epoch, epochs};
 use crate::record::Recorder;
 use crate::report::{self, Files};
@@ -66,10 +66,23 @@ pub fn replay_plan(path: &Path) -> Result<Plan, Error> {
 /// # Errors
 /// When it could not be carried out; a run that was carried out has a verdict, however bad.
 pub async fn run(plan: &Plan, candidate: &Candidate, options: &Options) -> Result<Ran, Error> {
+    run_with(plan, candidate, options, None).await
+}
+
+/// As [`run`]. With a `nemesis`, the plan does not say all that is done, so the history does not have it.
+pub(crate) async fn run_with(
+    plan: &Plan,
+    candidate: &Candidate,
+    options: &Options,
+    nemesis: Option<&dyn Nemesis>,
+) -> Result<Ran, Error> {
     let first_program = first_program(plan, candidate)?;
     let undone = undo_abandoned(&options.ledgers);
     undone.map_err(|source| Error::File { path: options.ledgers.clone(), source })?;
-    let recorder = Arc::new(recorder(plan, candidate, options)?);
+    let recorder = Arc::new(match nemesis {
+        Some(_) => recorder_with(plan, serde_json::json!({"scenario": plan.scenario}), candidate, options)?,
+        None => recorder(plan, candidate, options)?,
+    });
     let ledger = Ledger::open(&options.ledgers);
     let ledger = ledger.map_err(|source| Error::File { path: options.ledgers.clone(), source })?;
     let cluster = start(plan, first_program, options).await?;
@@ -80,7 +93,7 @@ pub async fn run(plan: &Plan, candidate: &Candidate, options: &Options) -> Resul
     }
     let ground = Arc::new(Ground::new(cluster, Arc::clone(&recorder), ledger, candidate.program.clone(), plan)?);
     let mut processes = HashSet::new();
-    let doubts = play_epochs(plan, &ground, &mut processes).await?;
+    let doubts = play_epochs(plan, &ground, &mut processes, nemesis).await?;
     close(ground, options).await?;
     let processes: Vec<Process> = processes.into_iter().collect();
     let left = left::left(&processes, &dir, dir_stays);
@@ -224,6 +237,7 @@ async fn play_epochs(
     plan: &Plan,
     ground: &Arc<Ground>,
     processes: &mut HashSet<Process>,
+    nemesis: Option<&dyn Nemesis>,
 ) -> Result<Vec<String>, Error> {
     let mut doubts = Vec::new();
     for number in 1..=plan.members as u64 {
@@ -233,7 +247,7 @@ async fn play_epochs(
     let describe = |planned: &Planned| (planned.at_ms, planned.for_ms, planned.fault.operation());
     for (number, epoch) in epochs(&plan.schedule, plan.safety_ms, describe).iter().enumerate() {
         let mut playing = Playing::start(ground)?;
-        let played = playing.play(plan, number, epoch).await;
+        let played = playing.play(plan, number, epoch, nemesis).await;
         let listing = std::mem::take(&mut playing.listing);
         processes.extend(playing.end().await);
         doubts.extend(played?);
@@ -302,7 +316,13 @@ impl Playing {
     }
 
     /// All phases of an epoch; what is doubtful about them.
-    async fn play(&mut self, plan: &Plan, number: usize, epoch: &Epoch<Planned>) -> Result<Vec<String>, Error> {
+    async fn play(
+        &mut self,
+        plan: &Plan,
+        number: usize,
+        epoch: &Epoch<Planned>,
+        nemesis: Option<&dyn Nemesis>,
+    ) -> Result<Vec<String>, Error> {
         let ground = Arc::clone(&self.ground);
         let recorder = &ground.recorder;
         let timeout = Duration::from_millis(plan.request_ms);
@@ -315,7 +335,10 @@ impl Playing {
         let until = Instant::now() + Duration::from_millis(epoch.span.end - epoch.span.start);
         let shifted = |planned: &Planned| Planned { at_ms: planned.at_ms - epoch.span.start, ..planned.clone() };
         let schedule: Vec<Planned> = epoch.faults.iter().map(shifted).collect();
-        let Done { missed, stuck, .. } = execute(&ground, &schedule).await;
+        let Done { missed, stuck, .. } = match nemesis {
+            Some(nemesis) => nemesis.execute(&ground, &schedule).await,
+            None => execute(&ground, &schedule).await,
+        };
         tokio::time::sleep_until(until).await;
 
         recorder.phase(Phase::Heal);

@@ -70,7 +70,7 @@ const LAG_ETCD: Spec = Spec::Lag { entries: 6_500, writers: 24 };
 const LAG_OURS: Spec = Spec::Lag { entries: 600, writers: 1 };
 
 /// `clients` of a kind, each with a pause.
-pub(super) fn crowd(kind: Kind, clients: u32, pause_ms: u64) -> Crowd {
+pub(crate) fn crowd(kind: Kind, clients: u32, pause_ms: u64) -> Crowd {
     Crowd { kind, clients, pause_ms }
 }
 
@@ -96,7 +96,7 @@ pub(super) fn some() -> Vec<Crowd> {
 }
 
 /// A plan of three members with `crowds`, to be refined.
-pub(super) fn plan(name: &str, setting: &Setting, crowds: Vec<Crowd>, schedule: Vec<Planned>) -> Plan {
+pub(crate) fn plan(name: &str, setting: &Setting, crowds: Vec<Crowd>, schedule: Vec<Planned>) -> Plan {
     let end = schedule.iter().map(|planned| planned.at_ms + planned.for_ms).max().unwrap_or(0);
     // A member with a longer election timeout withholds its vote for longer.
     let election_ms = schedule.iter().map(election_ms).fold(ELECTION_MS_DEFAULT, u64::max);
@@ -141,7 +141,7 @@ fn bulk_mib(planned: &Planned) -> u32 {
 }
 
 /// A schedule from (at, for, on, fault), numbered.
-pub(super) fn schedule(rows: impl IntoIterator<Item = (u64, u64, Role, Spec)>) -> Vec<Planned> {
+pub(crate) fn schedule(rows: impl IntoIterator<Item = (u64, u64, Role, Spec)>) -> Vec<Planned> {
     let planned = |(number, (at_ms, for_ms, on, fault))| Planned { number, at_ms, for_ms, on, fault };
     (1..).zip(rows).map(planned).collect()
 }

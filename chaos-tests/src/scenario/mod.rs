@@ -5,7 +5,7 @@
 
 mod aliases;
 mod archive;
-mod build;
+pub(crate) mod build;
 mod expected;
 mod firewall;
 mod incidents;

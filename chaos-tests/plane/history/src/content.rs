@@ -50,6 +50,9 @@ pub struct Content {
     /// The apiservers' change journal, with the record that begins the final phase.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub journal: Option<Box<ChangeJournal>>,
+    /// The message of an `ERROR` event, shortened.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub message: String,
 }
 
 /// What one apiserver served as the change journal of all. Times are those of the history's records.

@@ -188,6 +188,14 @@ pub(crate) fn error_step(status: &Status) -> WatchStep {
     WatchStep::Error { code: status.code, reason: reason(status) }
 }
 
+/// The message of an `ERROR` event, for which its record has no place.
+pub(crate) fn error_content(event: &Object) -> history::Content {
+    let mut content = history::Content::default();
+    content.message =
+        Status::of_object(event).map(|it| it.message.chars().take(MESSAGE_CHARS_MAX).collect()).unwrap_or_default();
+    content
+}
+
 /// The record of a watch event.
 pub(crate) fn watch_step(event: EventType, object: &Object) -> WatchStep {
     let meta = metadata(object);

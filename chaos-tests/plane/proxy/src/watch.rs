@@ -149,7 +149,7 @@ impl Pump<'_> {
     }
 
     fn record(&self, step: WatchStep, side: Side) {
-        let is_received = side.is_sent() && matches!(step, WatchStep::Event(..));
+        let is_received = side.is_sent() && matches!(step, WatchStep::Event(..) | WatchStep::Error { .. });
         let content = if is_received { &self.content } else { &Content::default() };
         self.exchange.connection.route.shared.record(Watch { id: self.exchange.id, side, step }, content);
     }
@@ -224,7 +224,10 @@ impl Pump<'_> {
             return self.pass(Output::Event(frame, WatchStep::Undecodable)).await;
         };
         let step = record::watch_step(event, &object);
-        self.content = Content::from_iter([content_digest(&object)]);
+        self.content = match step {
+            WatchStep::Error { .. } => record::error_content(&object),
+            _ => Content::from_iter([content_digest(&object)]),
+        };
         let output = Output::Event(frame, step.clone());
         if let (WatchStep::Event(..), Some((rule, _))) = (&step, &self.overtaken) {
             rule.count_effect();

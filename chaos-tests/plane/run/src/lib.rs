@@ -22,6 +22,7 @@ mod planted;
 mod run;
 pub mod scenario;
 mod soak;
+mod sweep;
 mod target;
 mod testbed;
 
@@ -36,6 +37,7 @@ pub use plan::{Fault, Plan, Step, Who};
 pub use planted::{PLANTED, Planted};
 pub use run::{Places, run};
 pub use soak::{Soaked, soak};
+pub use sweep::PlaneSubject;
 pub use target::Target;
 
 /// The parts of a cluster that need no real processes. The simulation builds its own cluster from them.

@@ -200,4 +200,8 @@ pub enum Fault {
     Matrix(Cell),
     /// An object of the target resource is stored that watches cannot deliver, and is deleted at the end.
     BadObject,
+    /// The round trip between the apiservers and the store takes so many milliseconds. The target is only a label.
+    StoreDelay(u64),
+    /// So many clients watch Events. The target is only a label.
+    EventWatchers(u32),
 }

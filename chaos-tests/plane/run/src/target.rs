@@ -95,6 +95,9 @@ pub struct Target {
     name: String,
     store: Candidate,
     programs: BTreeMap<Kind, PathBuf>,
+    /// Further flags of the store's members and of the apiservers.
+    pub(crate) store_flags: Vec<String>,
+    pub(crate) apiserver_flags: Vec<String>,
 }
 
 impl Target {
@@ -105,7 +108,7 @@ impl Target {
     pub fn ours(binary: &Path) -> Result<Target, Error> {
         let store = Candidate::find(&format!("fairlead={}", binary.display()), Path::new(""))?;
         let programs = Kind::ALL.map(|kind| (kind, binary.to_owned())).into();
-        Ok(Target { name: store.name.clone(), store, programs })
+        Ok(Target { name: store.name.clone(), store, programs, store_flags: Vec::new(), apiserver_flags: Vec::new() })
     }
 
     /// Reads the value of `--target`: choices separated by commas, each of which overrides the ones before it.
@@ -152,7 +155,8 @@ impl Target {
             }
         }
         let name = names.join("+").replace(|c: char| !c.is_alphanumeric() && !"+-_.".contains(c), "_");
-        Ok(Target { name, store: store.map_or_else(ours, Ok)?, programs })
+        let store = store.map_or_else(ours, Ok)?;
+        Ok(Target { name, store, programs, store_flags: Vec::new(), apiserver_flags: Vec::new() })
     }
 
     /// A name for files and reports.

@@ -1,7 +1,7 @@
 //! The client library's informer under test, with a handler that records each call.
 
+use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,19 +47,37 @@ pub(crate) async fn behind(me: &Me, all: &[(String, watch::Receiver<Current>)]) 
             continue;
         };
         let resource = informer.api().resource();
-        let live = match lists.entry((resource.clone(), selection.labels.clone(), selection.fields.clone())) {
-            Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => {
-                let options = ListOptions { selection, ..ListOptions::default() };
-                let list = me.client.api(resource).within(&me.namespace).list_all(&options).await?;
-                entry.insert(BTreeSet::from_iter(list.items.iter().map(item)))
-            }
-        };
-        if *live != BTreeSet::from_iter(items(&informer)) {
-            behind.push(format!("{name}: its cache differs from a list"));
-        }
+        let (revision, listed) =
+            match lists.entry((resource.clone(), selection.labels.clone(), selection.fields.clone())) {
+                Entry::Occupied(entry) => entry.into_mut(),
+                Entry::Vacant(entry) => {
+                    let options = ListOptions { selection, ..ListOptions::default() };
+                    let list = me.client.api(resource).within(&me.namespace).list_all(&options).await?;
+                    entry.insert((
+                        list.resource_version.parse().unwrap_or_default(),
+                        Vec::from_iter(list.items.iter().map(item)),
+                    ))
+                }
+            };
+        behind.extend(difference(&items(&informer), listed, *revision).map(|it| format!("{name}: its cache {it}")));
     }
     Ok(behind)
+}
+
+/// How a cache differs from an earlier list at `revision`. The probes go on writing, so the cache may have newer changes.
+fn difference(cached: &[Item], listed: &[Item], revision: u64) -> Option<String> {
+    let find = |items: &[Item], wanted: &Item| {
+        items.iter().find(|it| (&it.namespace, &it.name) == (&wanted.namespace, &wanted.name)).cloned()
+    };
+    let state =
+        |item: Option<Item>| item.map_or("nothing".to_owned(), |it| format!("revision {} of UID {}", it.rv, it.uid));
+    cached.iter().chain(listed).find_map(|item| {
+        let (has, wanted) = (find(cached, item), find(listed, item));
+        let is_newer = has.as_ref().is_some_and(|it| it.rv > revision);
+        (has != wanted && !is_newer).then(|| {
+            format!("has {} for {}, but a list at revision {revision} has {}", state(has), item.name, state(wanted))
+        })
+    })
 }
 
 /// Runs informers one after the other. None is restarted after `stop`.
@@ -150,4 +168,26 @@ async fn inform(me: &Me, settings: &Informing, current: &watch::Sender<Current>,
         record_cache(InformerStep::Snapshot);
     }
     record(InformerStep::Stop);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cache_may_be_ahead_of_a_list_but_not_behind() {
+        let items = |all: &[(&str, u64)]| {
+            Vec::from_iter(all.iter().map(|&(name, rv)| Item { name: name.to_owned(), rv, ..Item::default() }))
+        };
+        let differs = |cached: &[(&str, u64)]| difference(&items(cached), &items(&[("a", 5), ("probe", 8)]), 10);
+        assert_eq!(differs(&[("a", 5), ("probe", 11), ("new", 12)]), None);
+        for (cached, name) in [
+            (&[("a", 4), ("probe", 8)][..], "for a,"),
+            (&[("a", 5), ("probe", 9)], "for probe,"),
+            (&[("probe", 11)], "nothing for a,"),
+            (&[("a", 5), ("probe", 8), ("deleted", 3)], "for deleted,"),
+        ] {
+            assert!(differs(cached).is_some_and(|it| it.contains(name)), "{cached:?}");
+        }
+    }
 }

@@ -86,6 +86,8 @@ pub(crate) struct Evidence<'h> {
     pub(crate) settled: Settled,
     /// When compactions were asked, with the highest revision up to then.
     compactions: Vec<(u64, i64)>,
+    /// When linearizable reads at old revisions were sent that succeeded, with the lowest revision from then on.
+    old_reads: Vec<(u64, i64)>,
     /// The last moment of the run.
     pub(crate) end: u64,
 }
@@ -116,6 +118,7 @@ impl<'h> Evidence<'h> {
             panics: Vec::new(),
             doubts: Vec::new(),
             compactions: compactions(&ops),
+            old_reads: old_reads(&ops),
             ops,
             end: history.records().last().map_or(0, |record| record.at),
         };
@@ -135,10 +138,15 @@ impl<'h> Evidence<'h> {
         evidence
     }
 
-    /// Whether a compaction above a revision was asked for before a moment. In an external store, any may have been.
+    /// Whether a compaction above a revision was asked for before a moment. In an external store other clients may have asked,
+    /// unless that revision or an older one was still read afterwards.
     pub(crate) fn compaction_asked(&self, revision: i64, at: u64) -> bool {
+        if self.external.is_some() {
+            let later = self.old_reads.partition_point(|(sent, _)| *sent <= at);
+            return self.old_reads.get(later).is_none_or(|(_, lowest)| *lowest > revision);
+        }
         let before = self.compactions.partition_point(|(asked, _)| *asked <= at);
-        self.external.is_some() || self.compactions[..before].last().is_some_and(|(_, highest)| *highest > revision)
+        self.compactions[..before].last().is_some_and(|(_, highest)| *highest > revision)
     }
 
     /// When a phase began.
@@ -194,4 +202,19 @@ fn compactions(ops: &[Op<'_>]) -> Vec<(u64, i64)> {
             (at, highest)
         })
         .collect()
+}
+
+fn old_reads(ops: &[Op<'_>]) -> Vec<(u64, i64)> {
+    let (mut reads, mut lowest) = (Vec::new(), i64::MAX);
+    for op in ops.iter().rev().filter(|op| op.ok().is_some()) {
+        if let Request::Range(range) = op.request
+            && range.revision > 0
+            && !range.serializable
+        {
+            lowest = lowest.min(range.revision);
+            reads.push((op.invoked.at, lowest));
+        }
+    }
+    reads.reverse();
+    reads
 }

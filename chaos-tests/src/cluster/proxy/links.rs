@@ -103,6 +103,21 @@ impl Counts {
     }
 }
 
+/// The time that chunks have really spent in delayed links since the cluster was made.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Delays {
+    chunks: u64,
+    microseconds: u64,
+}
+
+impl Delays {
+    /// The mean time of a chunk since `before`, if there was one.
+    #[must_use]
+    pub fn mean_since(self, before: Delays) -> Option<Duration> {
+        (self.microseconds - before.microseconds).checked_div(self.chunks - before.chunks).map(Duration::from_micros)
+    }
+}
+
 /// The live counters of a link.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
@@ -110,6 +125,8 @@ pub(crate) struct Meter {
     held: AtomicU64,
     late: AtomicU64,
     reset: AtomicU64,
+    delayed_chunks: AtomicU64,
+    delayed_microseconds: AtomicU64,
 }
 
 impl Meter {
@@ -123,6 +140,11 @@ impl Meter {
 
     pub(crate) fn late(&self) {
         self.late.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn delayed(&self, time: Duration) {
+        self.delayed_microseconds.fetch_add(time.as_micros() as u64, Ordering::Relaxed);
+        self.delayed_chunks.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(crate) fn reset(&self) {
@@ -231,6 +253,15 @@ impl Links {
         let links = self.by_ends.lock().unwrap_or_else(PoisonError::into_inner);
         let wanted = links.iter().filter(|((from, to), _)| wanted(from, to));
         wanted.fold(Counts::default(), |sum, (_, link)| sum.plus(link.meter.read()))
+    }
+
+    /// Of all links together.
+    pub fn delays(&self) -> Delays {
+        let links = self.by_ends.lock().unwrap_or_else(PoisonError::into_inner);
+        links.values().fold(Delays::default(), |sum, Link { meter, .. }| Delays {
+            chunks: sum.chunks + meter.delayed_chunks.load(Ordering::Relaxed),
+            microseconds: sum.microseconds + meter.delayed_microseconds.load(Ordering::Relaxed),
+        })
     }
 
     /// Lets every link pass again, those to and from [`OUTSIDE`] included, whoever imposed what.

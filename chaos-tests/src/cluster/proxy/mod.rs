@@ -20,7 +20,7 @@ mod owner;
 mod pump;
 mod valve;
 
-pub use links::{Counts, LinkState, Links, OUTSIDE};
+pub use links::{Counts, Delays, LinkState, Links, OUTSIDE};
 pub(crate) use listener::Backend;
 pub use listener::Proxy;
 pub(crate) use owner::Roster;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, sleep_until};
 
 use super::links::Tap;
@@ -18,8 +18,18 @@ use super::{Flow, LinkState};
 
 /// Bytes read at once.
 const CHUNK_BYTES_MAX: usize = 32 * 1024;
-/// Chunks between reader and writer: what a delayed link can have in flight.
-const CHUNKS_IN_FLIGHT_MAX: usize = 64;
+/// Bytes between reader and writer: what a delayed link can have in flight. A limit in chunks would add to the delay of small writes.
+const BYTES_IN_FLIGHT_MAX: usize = 64 * CHUNK_BYTES_MAX;
+/// A smaller chunk counts as this many bytes.
+const CHUNK_BYTES_MIN: usize = 256;
+
+/// Bytes on their way, which hold their room in the link.
+struct Chunk {
+    bytes: Bytes,
+    read: Instant,
+    due: Instant,
+    _room: OwnedSemaphorePermit,
+}
 
 /// Why a direction ended other than by a regular close.
 #[derive(Debug, thiserror::Error)]
@@ -38,7 +48,7 @@ pub(crate) async fn pump(
     flow: Flow,
     born: Instant,
 ) -> Result<(), Ended> {
-    let (chunks, queue) = mpsc::channel(CHUNKS_IN_FLIGHT_MAX);
+    let (chunks, queue) = mpsc::channel(BYTES_IN_FLIGHT_MAX / CHUNK_BYTES_MIN);
     tokio::try_join!(read(source, chunks, link.clone(), born), write(queue, sink, link, flow, born)).map(|_| ())
 }
 
@@ -59,11 +69,12 @@ pub(crate) async fn open(link: &mut Tap, born: Instant) -> Result<LinkState, End
 
 async fn read(
     mut source: ReadHalf<'_>,
-    chunks: mpsc::Sender<(Instant, Bytes)>,
+    chunks: mpsc::Sender<Chunk>,
     mut link: Tap,
     born: Instant,
 ) -> Result<(), Ended> {
     let mut buffer = vec![0; CHUNK_BYTES_MAX];
+    let room = Arc::new(Semaphore::new(BYTES_IN_FLIGHT_MAX));
     // Until when a link with a rate is busy with what came before.
     let mut busy_until = Instant::now();
     loop {
@@ -93,23 +104,27 @@ async fn read(
         if due > now {
             link.meter.late();
         }
-        let chunk = Bytes::copy_from_slice(&buffer[..length]);
+        let send = async {
+            let taken = Arc::clone(&room).acquire_many_owned(length.max(CHUNK_BYTES_MIN) as u32).await;
+            let bytes = Bytes::copy_from_slice(&buffer[..length]);
+            chunks.send(Chunk { bytes, read: now, due, _room: taken.expect("it is never closed") }).await
+        };
         tokio::select! {
-            sent = chunks.send((due, chunk)) => if sent.is_err() { return Ok(()) },
+            sent = send => if sent.is_err() { return Ok(()) },
             ended = reset(&mut link) => return Err(ended),
         }
     }
 }
 
 async fn write(
-    mut queue: mpsc::Receiver<(Instant, Bytes)>,
+    mut queue: mpsc::Receiver<Chunk>,
     mut sink: WriteHalf<'_>,
     mut link: Tap,
     flow: Flow,
     born: Instant,
 ) -> Result<(), Ended> {
     loop {
-        let (due, chunk) = tokio::select! {
+        let Chunk { bytes: chunk, read, due, _room } = tokio::select! {
             next = queue.recv() => match next {
                 Some(next) => next,
                 None => break,
@@ -135,6 +150,9 @@ async fn write(
             ended = reset(&mut link) => return Err(ended),
         }
         link.meter.passed(chunk.len());
+        if due > read && due <= Instant::now() {
+            link.meter.delayed(read.elapsed());
+        }
     }
     open(&mut link, born).await?;
     Ok(sink.shutdown().await?)

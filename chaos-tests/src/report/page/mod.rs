@@ -90,8 +90,11 @@ fn header(summary: &Summary, external: Option<External>) -> String {
     }
     let cause = summary.likeliest_cause();
     let cause = cause.map(|cause| format!("<p><strong>Likeliest cause:</strong> {}</p>\n", Escaped(&cause)));
-    let facts: Vec<String> =
-        facts.iter().map(|(name, fact)| format!("<div><dt>{name}</dt><dd>{}</dd></div>", Escaped(fact))).collect();
+    let tile = |(name, fact): &(&str, String)| {
+        let class = if *name == "Endpoints" { " class=\"whole\"" } else { "" };
+        format!("<div{class}><dt>{name}</dt><dd>{}</dd></div>", Escaped(fact))
+    };
+    let facts: Vec<String> = facts.iter().map(tile).collect();
     let commands: Vec<String> = summary
         .reproduce
         .iter()

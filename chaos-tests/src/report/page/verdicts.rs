@@ -1,5 +1,6 @@
 //! What was broken with its counter-example, what could not be judged, and every checker's word.
 
+use crate::check::COVERAGE;
 use crate::check::Verdict;
 use crate::history::external::SCENARIO;
 use crate::report::example::{Part, Shown};
@@ -14,6 +15,11 @@ pub(super) fn broken(summary: &Summary) -> String {
     }
     let each: Vec<String> = broken.iter().map(|it| violation(it)).collect();
     format!("<section aria-labelledby=\"broken\">\n<h2 id=\"broken\">Violations</h2>\n{}</section>\n", each.concat())
+}
+
+/// Its name, unless the guarantee's id says the same.
+fn checker(guarantee: &Guarantee) -> &str {
+    if guarantee.id == COVERAGE { "" } else { guarantee.checker }
 }
 
 /// The anchor of a checker's counter-example.
@@ -37,7 +43,7 @@ fn violation(guarantee: &Guarantee) -> String {
          <th scope=\"col\" class=\"n\">Time</th><th scope=\"col\">What happened</th></tr></thead><tbody>\n{}</tbody></table>\n</article>\n",
         Escaped(&anchor(guarantee)),
         guarantee.id,
-        guarantee.checker,
+        checker(guarantee),
         Escaped(guarantee.promise),
         Escaped(&violation.explanation),
         violation.first,
@@ -64,7 +70,9 @@ fn row(shown: &Shown) -> String {
 pub(super) fn doubtful(summary: &Summary) -> String {
     let unknown = summary.guarantees.iter().filter(|it| it.word == Word::Unknown);
     let rows: Vec<String> = unknown
-        .map(|it| format!("<li><strong>{} {}</strong>: {}</li>\n", it.id, it.checker, Escaped(&it.verdict.to_string())))
+        .map(|it| {
+            format!("<li><strong>{} {}</strong>: {}</li>\n", it.id, checker(it), Escaped(&it.verdict.to_string()))
+        })
         .collect();
     if rows.is_empty() {
         return String::new();
@@ -110,7 +118,7 @@ fn verdict(guarantee: &Guarantee, is_external: bool) -> String {
     format!(
         "<tr><td><strong>{}</strong> {}</td><td class=\"{class}\">{said}</td><td>{}<br/><span class=\"soft\">{}</span>{to_first}</td></tr>\n",
         guarantee.id,
-        guarantee.checker,
+        checker(guarantee),
         Escaped(guarantee.promise),
         Escaped(&seen)
     )

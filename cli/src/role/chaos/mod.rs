@@ -9,6 +9,7 @@ mod plane;
 mod planted;
 mod report;
 mod run;
+mod sweep;
 
 use std::process::ExitCode;
 
@@ -28,6 +29,9 @@ enum Command {
     /// Run scenarios or a profile against a target, or check your own store (--endpoints) or cluster (--kubeconfig); each run writes a history and a report.
     #[command(after_help = STATUSES)]
     Run(Box<run::Args>),
+    /// Raise a delay step by step, and report the first level at which each harm appears, for several targets.
+    #[command(after_help = store::sweep::STATUSES, mut_arg("conditions", |arg| arg.help(sweep::CONDITIONS_HELP)))]
+    Sweep(store::sweep::Args),
     /// Check a recorded history.
     Check(store::check::Args),
     /// Write HTML, JUnit and JSON reports for a history, a directory of histories, or the output of `run controller`.
@@ -49,6 +53,7 @@ enum Command {
 pub(crate) fn run(chaos: &Chaos) -> ExitCode {
     let done = match &chaos.command {
         Command::Run(args) => run::run(args),
+        Command::Sweep(args) => sweep::run(args),
         Command::Check(args) if is_plane_history(&args.history) => plane::check(&args.history),
         Command::Check(args) => store::check::run(args),
         Command::Report(args) => report::run(args),

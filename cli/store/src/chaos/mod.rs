@@ -15,6 +15,7 @@ pub mod report;
 pub mod run;
 pub mod say;
 pub mod scenarios;
+pub mod sweep;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -60,6 +61,9 @@ enum Command {
     /// Run scenarios or a profile against a target, or check your own store (--endpoints); each run writes a history and a report.
     #[command(after_help = STATUSES)]
     Run(Box<run::Args>),
+    /// Raise a delay step by step, and report the first level at which each harm appears, for several targets.
+    #[command(after_help = sweep::STATUSES)]
+    Sweep(sweep::Args),
     /// Check a recorded history.
     Check(check::Args),
     /// Write HTML, JUnit and JSON reports for a history or a directory of histories.
@@ -79,6 +83,7 @@ pub(crate) fn run(chaos: &Chaos) -> ExitCode {
     declare_store(program::name());
     let done = match &chaos.command {
         Command::Run(args) => run::run(args),
+        Command::Sweep(args) => sweep::run(args, None),
         Command::Check(args) => check::run(args),
         Command::Report(args) => report::run(args),
         Command::Replay(args) => run::replay(args),

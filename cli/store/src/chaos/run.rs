@@ -30,7 +30,7 @@ const ENDPOINTS_RATE: u32 = 200;
 #[derive(Debug, clap::Args)]
 #[non_exhaustive]
 pub struct Args {
-    /// Scenarios, or one profile: see `chaos list`; `soak` with --for.
+    /// Scenarios and profiles: see `chaos list`; `soak` with --for.
     #[arg(required_unless_present_any = ["etcdctl", "external-options", "length"], value_name = "SCENARIO|PROFILE")]
     #[arg(conflicts_with_all = ["etcdctl", "prefix"])]
     pub names: Vec<String>,
@@ -127,12 +127,12 @@ pub fn run(args: &Args) -> anyhow::Result<u8> {
     if args.length.is_some() {
         return Err(Usage::new("--for is for `run soak` and --endpoints").into());
     }
-    if args.names == ["pr"] && args.upgrade_from.is_some() {
+    if args.names.iter().any(|it| it == "pr") && args.upgrade_from.is_some() {
         names.push("upgrade".to_owned());
     }
     let seeds = args.seeds()?;
     let candidate = places.find(args.target.as_deref().unwrap_or(if is_control { CONTROL } else { OURS }))?;
-    if args.names == ["operator"] && !candidate.can_archive() {
+    if args.names.iter().any(|it| it == "operator") && !candidate.can_archive() {
         println!("skipped  archive: {} has no --archive-to", candidate.name);
         names.retain(|name| name != "archive");
     }

@@ -17,12 +17,20 @@ use crate::program;
 
 /// The scenarios that a command line asks for, and whether they are a control run on a target with known bugs.
 pub fn select(asked: &[String]) -> Result<(Vec<String>, bool), Usage> {
-    if let [name] = asked
-        && let Some(profile) = PROFILES.iter().find(|profile| profile.name == name)
-    {
-        return Ok((profile.scenarios.iter().map(|name| (*name).to_owned()).collect(), profile.is_control));
+    let (mut names, mut is_control) = (Vec::new(), false);
+    for name in asked {
+        match PROFILES.iter().find(|profile| profile.name == name) {
+            Some(profile) if profile.is_control && asked.len() > 1 => {
+                return Err(Usage(format!("the profile {name} expects violations, so it runs alone")));
+            }
+            Some(profile) => {
+                names.extend(profile.scenarios.iter().map(|name| (*name).to_owned()));
+                is_control = profile.is_control;
+            }
+            None => names.push(resolve(name)?),
+        }
     }
-    Ok((asked.iter().map(|name| resolve(name)).collect::<Result<_, _>>()?, false))
+    Ok((names, is_control))
 }
 
 /// The name of the scenario that `name` stands for.
@@ -100,5 +108,7 @@ mod tests {
         assert!(select(&["S-03".to_owned()]).unwrap_err().0.contains("failpoints"));
         assert_eq!(select(&["watch-across-snapshot".to_owned(), "S-01".to_owned()]).unwrap().0, ["S-08", "S-01"]);
         select(&["S-99".to_owned()]).unwrap_err();
+        assert_eq!(select(&["smoke".to_owned(), "S-01".to_owned()]).unwrap().0.last().unwrap(), "S-01");
+        select(&["control".to_owned(), "S-01".to_owned()]).unwrap_err();
     }
 }

@@ -85,6 +85,9 @@ impl Cluster {
             } else if balancer.is_some() {
                 proxy.move_client(&name, &[BALANCER]);
             }
+            if kind == Kind::Apiserver {
+                flags.extend_from_slice(&target.apiserver_flags);
+            }
             if header.scenario == ENDURANCE {
                 flags.extend(endurance::retention_flags(kind, program.is_ours()).into_iter().map(str::to_owned));
             }

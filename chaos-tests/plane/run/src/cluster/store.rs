@@ -26,7 +26,7 @@ pub(super) async fn start(layout: &Layout, target: &Target, options: &Options, h
         seed: header.seed,
         members: layout.members,
         // The token that a restore gives the data. Release 469ad0c does not start with another.
-        flags: vec!["--initial-cluster-token=restored".to_owned()],
+        flags: [&["--initial-cluster-token=restored".to_owned()], &target.store_flags[..]].concat(),
         disk_mib: None,
         clocks: false,
         request_ms: patience,

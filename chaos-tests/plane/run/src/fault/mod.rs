@@ -3,6 +3,7 @@
 mod api;
 pub(crate) mod clock;
 mod conversion;
+mod event_watchers;
 mod injection;
 mod machine;
 mod matrix;
@@ -23,10 +24,12 @@ use fairlead_plane_workload::{Backlog, Objects};
 use futures::future::LocalBoxFuture;
 
 use conversion::Conversion;
+pub(crate) use event_watchers::EVENT_WATCHER;
 use injection::no_effect;
 pub(crate) use injection::run_track;
 pub use injection::{EFFECT_WITHIN, Injection};
 pub use names::FAULTS;
+pub(crate) use store::measured_ms;
 
 use crate::cluster::{Journals, Machine, Observer, matches};
 use crate::scenario::objects;
@@ -156,6 +159,8 @@ impl Active<'_> {
             Fault::ChangeStaticPod => node::change_static_pod(self).await,
             Fault::HangRuntime => self.hang_runtime().await,
             Fault::FreezeCache => store::freeze_cache(self).await,
+            Fault::StoreDelay(ms) => store::delay(self, *ms).await,
+            Fault::EventWatchers(count) => event_watchers::watch(self, *count).await,
             Fault::FlipOwner => store::flip_owner(self).await,
             Fault::Restore(bump) => store::restore(self, *bump).await,
             Fault::Store(role, spec) => store::inject(self, *role, spec).await,

@@ -86,6 +86,8 @@ impl Fault {
             Fault::ChangeStorageVersion => "change-storage-version",
             Fault::Matrix(cell) => return cell.to_string(),
             Fault::BadObject => BAD_OBJECT,
+            Fault::StoreDelay(_) => "store-delay",
+            Fault::EventWatchers(_) => "event-watchers",
             Fault::FlipOwner => "flip-owner",
             Fault::DeleteNode => "delete-node",
             Fault::ForceDeletePods => "force-delete-pods",
@@ -105,6 +107,7 @@ impl Fault {
         match self {
             Fault::Store(Role::Follower(_), Spec::Pause | Spec::Kill) => Impact::Targets,
             Fault::Store(..) | Fault::Restore(_) | Fault::SilentWebhook => Impact::Cluster,
+            Fault::StoreDelay(_) | Fault::EventWatchers(_) => Impact::Cluster,
             // Any client may have a connection to the part that fails.
             Fault::Matrix(_) | Fault::BadObject => Impact::Cluster,
             _ => Impact::Targets,

@@ -2,6 +2,7 @@
 
 use std::io::Write as _;
 use std::path::Path;
+use std::time::Duration;
 
 use fairlead_chaos_tests::cluster::proxy::{LinkState, Links};
 use fairlead_chaos_tests::fault::Spec;
@@ -22,6 +23,9 @@ use crate::{Cluster, Error};
 const BACKUP_ATTEMPTS: usize = 10;
 /// 100 Mbit/s.
 const BYTES_PER_SECOND: u32 = 12_500_000;
+
+/// In a witness, before the milliseconds that a delay really took.
+const MEASURED: &str = "; the mean time in ms was ";
 
 /// Holds everything between some apiservers and the store, until it is dropped.
 struct Cut<'a> {
@@ -65,6 +69,19 @@ pub(super) async fn freeze_cache(active: &Active<'_>) -> Result<String, Error> {
     Ok(format!("data from the store was held {} times", active.stay(|| held() - before).await?))
 }
 
+pub(super) async fn delay(active: &Active<'_>, round_trip_ms: u64) -> Result<String, Error> {
+    let links = active.cluster.store().links();
+    let (before, _lifted) = (links.delays(), Cut { links, fault: active.id });
+    impose(active.cluster, active.id, "apiserver-*", LinkState::Delay(Duration::from_millis(round_trip_ms) / 2));
+    let mean_ms = || links.delays().mean_since(before).map_or(0, |one_way| (2 * one_way).as_millis() as u64);
+    Ok(format!("round trips to the store were delayed{MEASURED}{}", active.stay(mean_ms).await?))
+}
+
+/// The time that a fault's witness has measured, if any.
+pub(crate) fn measured_ms(witness: &str) -> Option<u64> {
+    witness.rsplit_once(MEASURED)?.1.parse().ok()
+}
+
 pub(super) async fn inject(active: &Active<'_>, on: Role, spec: &Spec) -> Result<String, Error> {
     if let (Ok(member), Spec::Kill) = (active.cluster.store().member(&active.target), spec) {
         let status = member.kill().await.during("kill a member")?;
@@ -74,8 +91,9 @@ pub(super) async fn inject(active: &Active<'_>, on: Role, spec: &Spec) -> Result
     }
     let planned = Planned { number: active.id, at_ms: 0, for_ms: active.step.for_ms, on, fault: spec.clone() };
     let nested = active.run_nested();
-    join(active.cluster.host().inject(&planned), nested).await.0.map_err(Error::Harness)?;
-    Ok(format!("witnessed as fault {} of the store's history", active.id))
+    let measured = join(active.cluster.host().inject_measured(&planned), nested).await.0.map_err(Error::Harness)?;
+    let measured = measured.map(|ms| format!("{MEASURED}{ms}")).unwrap_or_default();
+    Ok(format!("witnessed as fault {} of the store's history{measured}", active.id))
 }
 
 pub(super) async fn flip_owner(active: &Active<'_>) -> Result<String, Error> {

@@ -5,6 +5,7 @@
 //!
 //! The classes and their reasons are in `chaos-tests/mutation`. `FAIRLEAD_PROOF=1` tries more mutants, `MUTATION_SEED` others.
 
+mod external;
 mod mutants;
 mod plane;
 mod plane_model;

@@ -29,7 +29,7 @@ fn denials(record: &Value) -> Vec<(&'static str, Value)> {
     all.into_iter().map(whole).collect()
 }
 
-fn places(records: &[Value]) -> Vec<Place> {
+pub(super) fn places(records: &[Value]) -> Vec<Place> {
     let events = || records.iter().map(|record| variant(&record["event"]));
     let (mut verbs, mut outcomes, mut last_changes) = (HashMap::new(), HashMap::new(), HashMap::new());
     for (index, (name, it)) in events().enumerate().filter(|(_, (_, it))| it["side"] != "client") {

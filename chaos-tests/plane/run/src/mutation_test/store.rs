@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::store_model::Model;
 use super::{Outcome, Place, parse, test, variant};
 
-fn places(records: &[Value]) -> Vec<Place> {
+pub(super) fn places(records: &[Value]) -> Vec<Place> {
     let (mut requests, mut outcomes) = (HashMap::new(), HashMap::new());
     for (name, it) in records.iter().map(variant) {
         match name {

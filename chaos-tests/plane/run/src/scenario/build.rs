@@ -11,11 +11,11 @@ use fairlead_plane_workload::{Electing, Informing, Kind, Workload};
 use crate::{Fault, Layout, Plan, Step, Who};
 
 /// The Leases of the elected components.
-pub(super) const CONTROLLERS: &str = "kube-controller-manager";
+pub(crate) const CONTROLLERS: &str = "kube-controller-manager";
 pub(super) const SCHEDULERS: &str = "kube-scheduler";
 
 /// A plan with one track of steps. The scenario's name and the seed are filled in by the caller.
-pub(super) fn plan(layout: Layout, workloads: Vec<Workload>, steps: impl Into<Vec<Step>>, required: &[&str]) -> Plan {
+pub(crate) fn plan(layout: Layout, workloads: Vec<Workload>, steps: impl Into<Vec<Step>>, required: &[&str]) -> Plan {
     // A rollout takes several rounds of grace periods. Only a run that fails waits this long.
     let converge_ms = if layout.controllers > 0 { 120_000 } else { 30_000 };
     let limits = Limits { node_grace_ms: layout.timing.node_grace_ms, converge_ms, ..Limits::default() };
@@ -38,7 +38,7 @@ pub(super) fn apiservers(count: usize) -> Layout {
 }
 
 /// One store member, one apiserver, and these other components.
-pub(super) fn cluster(controllers: usize, schedulers: usize, nodes: usize) -> Layout {
+pub(crate) fn cluster(controllers: usize, schedulers: usize, nodes: usize) -> Layout {
     Layout { controllers, schedulers, nodes, ..apiservers(1) }
 }
 
@@ -46,7 +46,7 @@ pub(super) fn workloads<const N: usize>(kinds: [Kind; N]) -> Vec<Workload> {
     kinds.map(Workload::new).into()
 }
 
-pub(super) fn informer() -> Workload {
+pub(crate) fn informer() -> Workload {
     Workload::new(Kind::Informer(Informing::default()))
 }
 

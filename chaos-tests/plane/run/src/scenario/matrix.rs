@@ -31,14 +31,14 @@ pub(crate) fn balancing(scenario: &str) -> Option<Balancing> {
 }
 
 /// The components' own defaults.
-fn timing() -> Timing {
+pub(crate) fn default_timing() -> Timing {
     let (lease_duration_ms, renew_deadline_ms, node_grace_ms) = (15_000, 10_000, 50_000);
     Timing { lease_duration_ms, renew_deadline_ms, node_grace_ms, ..Timing::patient() }
 }
 
 /// The steps in one cluster, with enough calm before each for the guarantees that hold only without faults.
 fn in_turn(steps: impl IntoIterator<Item = Step>, bound_ms: u64, catch_up_ms: u64, required: &[&str]) -> Plan {
-    let layout = Layout { apiservers: 3, nodes: 2, timing: timing(), ..Layout::default() };
+    let layout = Layout { apiservers: 3, nodes: 2, timing: default_timing(), ..Layout::default() };
     let workloads = vec![
         Workload::new(Kind::Writer).period_ms(700).size(3),
         Workload::new(Kind::Probe).period_ms(1_500),

@@ -19,7 +19,7 @@ use fairlead_plane_workload::Objects;
 
 pub use endurance::ENDURANCE;
 pub use fairlead_chaos_tests::scenario::ALIASES as STORE_NAMES;
-pub(crate) use matrix::balancing;
+pub(crate) use matrix::{balancing, default_timing};
 pub use random::add_false_deaths;
 pub use table::{ALL, PROFILES};
 

@@ -1,6 +1,7 @@
 //! `etcd chaos` as a command: its exit statuses and what it says. The runs themselves are in `cluster/smoke.rs`.
 
 mod command;
+mod sweep;
 
 use std::fs;
 

@@ -64,6 +64,9 @@ async fn check_cell(store: &str, broken: Break, flags: &[&str]) -> Option<String
         Break::Requests(kind, _) => names(cause, kind),
         Break::Events(_) | Break::LateEvents(_) => cause.ends_with("(I-27)"),
         Break::Progress => cause.ends_with("(I-25)"),
+        Break::PrevKv => cause.contains("but prev_kv is no "),
+        Break::EventLease => cause.contains(", lease "),
+        Break::FalseCompaction => cause.contains("no client had compacted"),
         Break::LongLeases(_) => cause.ends_with("(I-30)"),
     };
     (!(is_named && matches!(status, Some(1 | 3)))).then(|| format!("{broken:?}: status {status:?}\n{output}"))
@@ -95,6 +98,11 @@ async fn no_broken_kind_passes_with_default_flags() {
 #[tokio::test]
 async fn short_run_finds_failing_txns_late_events_and_long_leases() {
     check_cells(vec![Break::Requests("Txn", How::Errors), LATE, Break::LongLeases(1)], &["--for=1s"]).await;
+}
+
+#[tokio::test]
+async fn events_without_prev_kv_or_lease_and_a_false_compaction_are_found() {
+    check_cells(vec![Break::PrevKv, Break::EventLease, Break::FalseCompaction], &["--for=3s"]).await;
 }
 
 /// The name of a request's row in the table.

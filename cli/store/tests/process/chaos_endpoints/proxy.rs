@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use fairlead_proto::etcd::etcdserverpb::WatchResponse;
 use futures::StreamExt as _;
 use http::{HeaderMap, Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
@@ -14,6 +15,7 @@ use hyper::body::{Frame, Incoming};
 use hyper::client::conn::http2::{SendRequest, handshake};
 use hyper::server::conn::http2::Builder;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use prost::Message as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
@@ -52,6 +54,12 @@ pub(crate) enum Break {
     Progress,
     /// One lease in so many gets a TTL of an hour.
     LongLeases(u64),
+    /// Events lack `prev_kv`.
+    PrevKv,
+    /// Events lack the key's lease.
+    EventLease,
+    /// One event in twenty cancels its watch as compacted.
+    FalseCompaction,
 }
 
 struct State {
@@ -151,7 +159,7 @@ fn watch_responses(body: Incoming, broken: Break) -> Body {
                     Break::LateEvents(delay) => Instant::now() + delay,
                     _ => Instant::now(),
                 };
-                sender.send((due, Frame::data(message))).await.ok();
+                sender.send((due, Frame::data(falsified(message, broken)))).await.ok();
             }
         }
     }));
@@ -163,6 +171,20 @@ fn watch_responses(body: Incoming, broken: Break) -> Body {
         }
     });
     StreamBody::new(frames).boxed_unsync()
+}
+
+fn falsified(message: Bytes, broken: Break) -> Bytes {
+    let mut response = WatchResponse::decode(&message[HEADER_BYTES..]).unwrap();
+    let revision = response.events.first().and_then(|it| it.kv.as_ref()).map_or(1, |it| it.mod_revision);
+    match broken {
+        Break::PrevKv => response.events.iter_mut().for_each(|it| it.prev_kv = None),
+        Break::EventLease => response.events.iter_mut().flat_map(|it| &mut it.kv).for_each(|it| it.lease = 0),
+        Break::FalseCompaction if revision % 20 == 0 => {
+            (response.events, response.canceled, response.compact_revision) = (Vec::new(), true, revision + 1);
+        }
+        _ => return message,
+    }
+    [&[0][..], &(response.encoded_len() as u32).to_be_bytes(), &response.encode_to_vec()].concat().into()
 }
 
 fn next_message(buffer: &mut BytesMut) -> Option<Bytes> {

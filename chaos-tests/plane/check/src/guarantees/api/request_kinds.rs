@@ -3,7 +3,7 @@
 //! A kind is a verb, a resource, and the option that selects another code path in the apiserver. No gap or fault excuses a
 //! kind that never succeeds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fairlead_plane_history::{Request, Verb, Version};
 
@@ -14,6 +14,10 @@ use crate::run::{Call, Run, ms};
 /// The client that sends each kind of request at the end of a run on an external cluster, and repeats one that fails for
 /// longer than the catch-up time.
 pub const FINAL_CHECK: &str = "final-check";
+
+/// The share of one kind's requests that may fail outside faults, unless they fail in fewer different seconds, as in a burst.
+const FAILED_PERCENT_MAX: usize = 10;
+const FAILED_SECONDS_MIN: usize = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Kind<'h> {
@@ -107,6 +111,32 @@ pub(super) fn require_successes(run: &Run<'_>, found: &mut Findings) {
                 found.violation(pos, failures[..FAILURES_MIN].iter().map(|it| it.0), summary);
             }
             None => found.doubt(summary),
+        }
+    }
+}
+
+/// A kind that often fails outside faults makes the run inconclusive: the cause may be a fault that the probes did not notice.
+pub(super) fn limit_failures(run: &Run<'_>, found: &mut Findings) {
+    for (kind, calls) in by_kind(run) {
+        let healthy = healthy_periods(run, &calls[0].0.request.server);
+        let (mut sent, mut failures) = (0, Vec::new());
+        for (call, outcome) in &calls {
+            let ended = if let Outcome::Failed(pos, _) = outcome { run.at(*pos) } else { call.at };
+            if healthy.total(call.at, ended.saturating_add(1)) > ended.saturating_sub(call.at) {
+                sent += 1;
+                failures.extend(if let Outcome::Failed(_, problem) = outcome { Some((ended, problem)) } else { None });
+            }
+        }
+        let seconds: BTreeSet<u64> = failures.iter().map(|(at, _)| at / ms(1_000)).collect();
+        if let Some((_, problem)) = failures.last()
+            && failures.len() * 100 > sent * FAILED_PERCENT_MAX
+            && seconds.len() >= FAILED_SECONDS_MIN
+        {
+            found.doubt(format!(
+                "without a fault, {} of {sent} requests to {} failed: {problem}",
+                failures.len(),
+                kind.name()
+            ));
         }
     }
 }

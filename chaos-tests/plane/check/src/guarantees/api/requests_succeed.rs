@@ -12,7 +12,7 @@ use std::mem::discriminant;
 use fairlead_plane_history::{Impact, Phase, Request, Role, Side, Verb, Version, WatchStep};
 
 use super::errors_are_true::TOO_LARGE;
-use super::request_kinds::{FINAL_CHECK, Kind, is_streaming_off, require_successes};
+use super::request_kinds::{FINAL_CHECK, Kind, is_streaming_off, limit_failures, require_successes};
 use crate::Guarantee;
 use crate::describe::action;
 use crate::findings::Findings;
@@ -51,6 +51,7 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         check_streaks(run, found, |it| {
             (Kind::of(it), discriminant(&it.version), it.labels.is_empty(), it.if_rv.is_some())
         });
+        limit_failures(run, found);
     }
 }
 
@@ -162,7 +163,8 @@ pub(super) fn failure(run: &Run<'_>, call: &Call<'_>) -> Option<(usize, String)>
         }
         _ => code == 403 && run.sender(call).is_some_and(|info| info.role == Role::Node),
     };
-    (!is_explained).then(|| (pos, format!("{code} {reason} {}", response.message).trim_end().to_owned()))
+    let in_stream = run.contents.get(&pos).map_or("", |it| &it.message);
+    (!is_explained).then(|| (pos, format!("{code} {reason} {}{in_stream}", response.message).trim_end().to_owned()))
 }
 
 #[cfg(test)]
@@ -210,6 +212,25 @@ mod tests {
         assert_eq!([failing_pages(false, 2, 99), failing_pages(false, 4, 2)], [Inconclusive, Violated]);
         assert_eq!([failing_pages(true, 4, 2), failing_pages(true, 8, 2)], [Held, Inconclusive]);
         assert_eq!(failing_pages(true, 7, 99), Violated);
+    }
+
+    #[test]
+    fn a_kind_that_often_fails_is_inconclusive() {
+        let status = |failing_every: u32| {
+            let result = checked(&GUARANTEE, |h| {
+                h.history.header.scenario = EXTERNAL.into();
+                for second in 1..=60 {
+                    match second % failing_every {
+                        0 => list(h, 0, 500, Side::Both),
+                        _ => serve(h, Version::Latest),
+                    }
+                    h.list(Version::Latest, 1, &[]);
+                    h.wait(1_000);
+                }
+            });
+            result.status
+        };
+        assert_eq!([status(2), status(6)], [crate::Status::Inconclusive, crate::Status::Held]);
     }
 
     #[test]

@@ -1,0 +1,18 @@
+//! `fairlead chaos sweep`: the store's command, with the control plane's targets.
+
+use fairlead_chaos_tests::sweep::{Flags, Subject};
+use fairlead_plane_run::{PlaneSubject, Target};
+use fairlead_store_cli::chaos::play::Places;
+use fairlead_store_cli::chaos::{Usage, sweep};
+
+pub(super) const CONDITIONS_HELP: &str = "What to raise: `store` for all of round-trip, follower-sync, leader-sync, all-syncs \
+    and leader-pause; `plane` for all of store-delay, haproxy-sync, store-pause and store-streams; or some of either";
+
+fn find(target: &str, flags: Flags, places: &Places) -> anyhow::Result<Box<dyn Subject>> {
+    let subject = PlaneSubject::new(Target::find(target, &places.cache)?, flags, places.ledgers());
+    Ok(Box::new(subject.map_err(Usage::new)?))
+}
+
+pub(super) fn run(args: &sweep::Args) -> anyhow::Result<u8> {
+    sweep::run(args, Some(&find))
+}
