@@ -4,17 +4,32 @@ use std::io;
 
 use fairlead_destination::Destination;
 
+use super::NamedPoint;
 use super::catalog::{TIMELINE_PREFIX, Timeline};
 use super::record::Published;
 
-/// Visits each timeline's name and highest revision, beginning with `first`. Blocks, and needs no key.
+/// Where a timeline ends.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct End {
+    /// Its name.
+    pub timeline: String,
+    /// The timeline that it began from, if its record says so.
+    pub parent: Option<String>,
+    /// Its highest revision.
+    pub revision: i64,
+    /// The index after its last log entry.
+    pub entries: u64,
+}
+
+/// Visits each timeline, beginning with `first`. Blocks, and needs no key.
 ///
 /// # Errors
 /// Those of the destination.
 pub fn visit_ends(
     destination: &Destination,
     first: Option<&str>,
-    visit: &mut dyn FnMut(String, i64),
+    visit: &mut dyn FnMut(End),
 ) -> io::Result<()> {
     let mut names = destination.directories()?;
     names.retain(|name| name.starts_with(TIMELINE_PREFIX));
@@ -25,8 +40,11 @@ pub fn visit_ends(
         // The last segment is uploaded before the record that names it.
         let is_listed = record.is_none() || Some(name.as_str()) == first;
         let listed = is_listed.then(|| Timeline::list_recent(destination, name.clone())).transpose()?;
-        if let Some(revision) = listed.iter().flat_map(Timeline::parts).map(|it| it.revision).chain(recorded).max() {
-            visit(name, revision);
+        let parts = || listed.iter().flat_map(Timeline::parts);
+        if let Some(revision) = parts().map(|it| it.revision).chain(recorded).max() {
+            let entries = parts().map(|it| it.end).chain(record.as_ref().map(|it| it.end)).max().unwrap_or(0);
+            let parent = record.and_then(|it| it.parent?.point.parse::<NamedPoint>().ok()).map(|it| it.timeline);
+            visit(End { timeline: name, parent, revision, entries });
         }
     }
     Ok(())

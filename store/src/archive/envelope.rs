@@ -13,7 +13,7 @@ use tempfile::{NamedTempFile, TempPath};
 use super::segment::damaged;
 
 const ZSTD_MAGIC: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
-const AGE_MAGIC: &[u8] = b"age-encryption.org/";
+pub(super) const AGE_MAGIC: &[u8] = b"age-encryption.org/";
 /// The leader compresses every write, so speed counts more than size.
 const LEVEL: i32 = 1;
 const KEY_FILE_BYTES_MAX: u64 = 64 << 10;

@@ -43,7 +43,7 @@ pub(super) trait Host: Send + Sync {
     fn cluster_name(&self) -> String;
     /// The point that the data directory was restored from.
     fn restored_from(&self) -> io::Result<Option<String>>;
-    /// The timelines of the data that the restore has replaced, and of its source.
+    /// The timelines of the restore's source, and of the data that it has replaced.
     fn earlier_timelines(&self) -> io::Result<Vec<String>>;
 
     /// This machine's clock.

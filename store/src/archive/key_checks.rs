@@ -12,8 +12,8 @@ use fairlead_destination::Destination;
 use tokio::time::Instant;
 
 use super::Keys;
-use super::catalog::TIMELINE_PREFIX;
-use super::envelope::is_post_quantum;
+use super::catalog::{TIMELINE_PREFIX, Timeline};
+use super::envelope::{AGE_MAGIC, is_post_quantum};
 use super::ledger::Ledger;
 use super::record::{Published, Record};
 use super::task::{Member, POLL, detached};
@@ -27,6 +27,8 @@ const RETRY_EVERY: Duration = Duration::from_secs(10);
 
 /// The other timelines whose records are read.
 const OTHERS_MAX: usize = 256;
+/// The largest file that is read of a timeline without a record.
+const SAMPLE_BYTES_MAX: u64 = 64 << 20;
 
 /// Never returns.
 pub(super) async fn run(member: &Member) {
@@ -109,8 +111,19 @@ fn unused_keys(record: &Record, own: &[String]) -> Option<String> {
 /// One other than `own`. A record that this cluster may not read is passed over. Blocks.
 fn encrypted_timeline(destination: &Destination, own: &str) -> io::Result<Option<String>> {
     let others = destination.directories()?.into_iter().filter(|it| it.starts_with(TIMELINE_PREFIX) && it != own);
-    let record = |name: &String| Published::fetch(destination, name).ok().flatten().map(|it| it.record);
-    Ok(others.take(OTHERS_MAX).find(|name| record(name).is_some_and(|it| !it.recipients.is_empty())))
+    let is_encrypted = |name: &String| match Published::fetch(destination, name) {
+        Ok(Some(published)) => !published.record.recipients.is_empty(),
+        _ => has_encrypted_file(destination, name).unwrap_or(false),
+    };
+    Ok(others.take(OTHERS_MAX).find(is_encrypted))
+}
+
+/// Reads the smallest of the newest backup and the changes after it.
+fn has_encrypted_file(destination: &Destination, name: &str) -> io::Result<bool> {
+    let timeline = Timeline::list_recent(destination, name.to_owned())?;
+    let files = timeline.segments.iter().filter(|it| !it.is_empty()).chain(timeline.backups.last());
+    let Some(smallest) = files.min_by_key(|it| it.bytes) else { return Ok(false) };
+    Ok(destination.get(&smallest.path(name), SAMPLE_BYTES_MAX)?.starts_with(AGE_MAGIC))
 }
 
 #[cfg(test)]

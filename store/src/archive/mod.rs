@@ -44,7 +44,7 @@ mod writer;
 pub(crate) use agreement::{WISHES_PATH, wishes};
 pub use bump::{SHORT_REVISIONS_END, bumped_revision, short_bumped_revision};
 pub use choose::TimelineInfo;
-pub use ends::visit_ends;
+pub use ends::{End, visit_ends};
 pub use envelope::{Keys, unpack_backup};
 pub use lone::LoneBackup;
 pub use point::{Change, Extracted, NamedPoint, Point, Position, Range};

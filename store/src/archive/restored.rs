@@ -12,7 +12,7 @@ use crate::{migration, raft, restore};
 /// Has the text of a [`NamedPoint`]. The first timeline names it as its parent, and inherits its keys.
 const PARENT: &str = "member/archive-parent";
 
-/// Has a timeline's name in each line. The first timeline inherits the keys of the first of them that has any.
+/// Has a timeline's name in each line. The first timeline inherits the keys of the first of them that the destination has.
 const EARLIER: &str = "member/archive-earlier";
 
 /// Notes the point from which a data directory was restored.
@@ -23,7 +23,7 @@ pub fn note_parent(data_dir: &Path, point: &NamedPoint) -> io::Result<()> {
     write_note(&data_dir.join(PARENT), &point.to_string())
 }
 
-/// Notes the timelines of the data that a restore has replaced, newest first, and then that of its source.
+/// Notes the timeline of a restore's source, and then that of the data that it has replaced.
 ///
 /// # Errors
 /// If the file cannot be written.

@@ -199,14 +199,13 @@ async fn restored_from(member: &Member) -> io::Result<Option<(Parent, Vec<String
     Ok(Some((Found { timeline, head: None, published }.as_parent(point.to_string()), recipients)))
 }
 
-/// The keys of the first of this cluster's earlier timelines that is encrypted at this destination.
+/// The keys of the first of this cluster's earlier timelines at this destination. A plain one may have ended encryption on purpose.
 async fn earlier_keys(member: &Member) -> io::Result<Option<Vec<String>>> {
     let (destination, names) = (member.target.destination.clone(), member.host.earlier_timelines()?);
     detached(move || {
         for name in names {
-            let keys = Published::fetch_intact(&destination, &name)?.map(|it| it.record.recipients);
-            if keys.as_ref().is_some_and(|it| !it.is_empty()) {
-                return Ok(keys);
+            if let Some(published) = Published::fetch_intact(&destination, &name)? {
+                return Ok(Some(published.record.recipients));
             }
         }
         Ok(None)

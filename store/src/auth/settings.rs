@@ -41,6 +41,14 @@ pub(super) enum Provider {
 }
 
 impl Settings {
+    /// Reads the keys of the tokens, as a start does.
+    ///
+    /// # Errors
+    /// Why a member would not start with `token`.
+    pub fn check_token(&self) -> Result<(), String> {
+        self.provider().map(drop)
+    }
+
     pub(super) fn provider(&self) -> Result<Provider, String> {
         let mut parts = self.token.split(',');
         let kind = parts.next().unwrap_or_default();

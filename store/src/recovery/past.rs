@@ -18,6 +18,9 @@ use crate::{migration, mvcc};
 /// The newest so many of the members that were set aside are read.
 const SET_ASIDE_MAX: usize = 16;
 
+/// In a member that was replaced, its [`Past::revision_max`]. Its log may have been moved elsewhere.
+const REVISION_MAX: &str = "REVISION_MAX";
+
 /// As far as it is readable.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -26,8 +29,8 @@ pub struct Past {
     pub revision: i64,
     /// The highest one that may have existed: a member that was killed has its last writes only in the log.
     pub revision_max: i64,
-    /// The timelines in an archive, newest first.
-    pub timelines: Vec<String>,
+    /// The last timeline that it has written to an archive.
+    pub timeline: Option<String>,
 }
 
 /// A state at its last flush.
@@ -79,11 +82,18 @@ impl Stopped {
     pub fn past(&self) -> Past {
         let own = Flushed::read(&self.generations().unwrap_or_default());
         let with_log = own.revision.unwrap_or(1).saturating_add(self.unflushed_writes());
-        let earlier = self.set_aside_members().into_iter().map(|it| Flushed::read(&directories(&it.join("state"))));
+        let set_aside = self.set_aside_members();
+        let earlier = set_aside.iter().map(|it| Flushed::read(&directories(&it.join("state"))));
         let all: Vec<Flushed> = std::iter::once(own).chain(earlier).collect();
         let revision = all.iter().filter_map(|it| it.revision).max().unwrap_or(0);
-        let timelines = all.into_iter().filter_map(|it| it.timeline).collect();
-        Past { revision, revision_max: revision.max(with_log), timelines }
+        let noted = set_aside.iter().filter_map(|it| fs::read_to_string(it.join(REVISION_MAX)).ok()?.parse().ok());
+        let revision_max = noted.fold(revision.max(with_log), i64::max);
+        Past { revision, revision_max, timeline: all.into_iter().find_map(|it| it.timeline) }
+    }
+
+    /// Before the member is set aside. A damaged directory must not prevent its replacement, so a failure is ignored.
+    pub(super) fn note_revision_max(&self) {
+        fs::write(self.data_dir.join("member").join(REVISION_MAX), self.past().revision_max.to_string()).ok();
     }
 
     /// Newest first.

@@ -34,6 +34,7 @@ impl Stopped {
         let config = Config { data_dir: staged.clone(), wal_dir: inner_log.or(staged_log.clone()), ..config.clone() };
         let summary = restore_with(backup, &config, restore::engine(), options).map_err(failed)?;
 
+        self.note_revision_max();
         let mut moved = Vec::new();
         if let Some((wal_dir, staged_log)) = wal_dir.zip(staged_log.as_deref()) {
             self.give_to_owner(if had_wal_dir { staged_log } else { wal_dir })?;

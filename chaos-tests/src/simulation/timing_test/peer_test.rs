@@ -68,6 +68,10 @@ impl Cluster {
     /// The first follower falls behind, takes a large entry, and hangs before the small one that follows.
     fn hang_a_follower_between_mixed_entries(&mut self) {
         let (leader, sick) = (self.leader, self.followers[0]);
+        // The planted bug is only in streams that are opened after it was switched on.
+        self.stage.take_down(sick, false);
+        self.stage.bring_up(sick).unwrap();
+        self.wait(ELECTION_TIMEOUT);
         self.stage.world.network.throttle(leader, sick, 4 << 20);
         self.stage.world.network.stop_reading(sick);
         self.put_sizes(leader, [LARGE, SMALL, LARGE, SMALL, LARGE]);

@@ -295,14 +295,14 @@ async fn after_two_lost_volumes_only_a_command_on_the_survivor_founds_a_cluster(
 }
 
 /// One pod, with a copy of the database of a stopped etcd in `db`. Its root has no password.
-async fn beside_etcd_s_database(has_auth: bool) -> Pods {
+async fn beside_etcd_s_database(has_auth: bool, password: Option<&str>) -> Pods {
     let (pods, mut etcd) = (Pods::new(), Node::new("http", "--data-dir=d --logger=zap"));
     std::fs::write(pods.path("size"), "1").unwrap();
     etcd.add(&format!("--initial-cluster=default={}", etcd.peer_url));
     etcd.launch_with(&mut Command::new(crate::real_etcd())).await;
     let client = etcd.client();
     assert!(eventually(async || client.put(kv::put("key", "value")).await.is_ok()).await, "{}", etcd.log());
-    client.user_add("root", None).await.unwrap();
+    client.user_add("root", password).await.unwrap();
     if has_auth {
         client.user_grant_role("root", "root").await.unwrap();
         client.auth_enable().await.unwrap();
@@ -316,8 +316,8 @@ async fn beside_etcd_s_database(has_auth: bool) -> Pods {
 
 #[tokio::test]
 async fn a_copy_of_etcd_s_database_is_restored_and_root_gets_a_password_only_on_request() {
-    for has_auth in [true, false] {
-        let mut pods = beside_etcd_s_database(has_auth).await;
+    for (has_auth, password) in [(true, None), (false, None), (false, Some("theirs"))] {
+        let mut pods = beside_etcd_s_database(has_auth, password).await;
         pods.expect(0, "restore db", false, "pass --skip-hash-check").await;
         pods.expect(0, "restore db -- --skip-hash-check", false, "add --set-root-password").await;
         let restore = "restore db --set-root-password -- --skip-hash-check";
@@ -372,6 +372,8 @@ async fn the_hook_rejects_further_files_that_are_missing() {
     pods.expect(0, "prepare --members=3 --files=files", false, "files.jwt is empty or missing").await;
     std::fs::write(pods.path("files/jwt/key"), "").unwrap();
     pods.expect(0, "prepare --members=3 --files=files", true, "").await;
+    let mistyped = "prepare --members=3 --files=files -- --auth-token=jwt,sign-method=HS256,priv-key=files/jwt/typo";
+    pods.expect(0, mistyped, false, "cannot use settings.auth-token").await;
 }
 
 #[tokio::test]

@@ -24,7 +24,7 @@ fn described(release: &str, words: &str, file: &str, database_bytes: u64) -> Etc
 
 #[test]
 fn each_way_in_which_etcd_would_differ_is_named() {
-    let crl = "client-transport-security: {crl-file: /crl}";
+    let crl = "client-transport-security: {trusted-ca-file: /ca, crl-file: /crl}";
     let names = "peer-transport-security: {allowed-cn: [a, b]}";
     for (release, words, file, expected) in [
         ("3.4.23", "--name=a ETCD_DATA_DIR=/d ETCD_BACKUP_DIR=/b --quota-backend-bytes=0x10000000", "", None),
@@ -65,7 +65,7 @@ fn the_printed_settings_keep_every_protection_that_the_release_has() {
     }
     assert!(!plain.lines.iter().any(|line| line.contains("force") || line.contains("secret")), "{plain:?}");
     assert_eq!(plain.left_out, ["backup-dir"]);
-    let revoking = with("3.6.0", "client-transport-security: {crl-file: /crl}");
+    let revoking = with("3.6.0", "client-transport-security: {trusted-ca-file: /ca, crl-file: /crl}");
     assert!(!revoking.is_file && revoking.lines.contains(&"--client-crl-file=/crl".to_owned()), "{revoking:?}");
     assert!(described("3.5.16", "--client-cert-allowed-cn=a", "", 0).is_file);
     assert_eq!(described("3.4.23", "--client-cert-allowed-cn=a", "", 0).left_out, ["client-cert-allowed-cn"]);

@@ -81,7 +81,7 @@ pub(super) fn run(args: &Args, runtime: &Runtime) -> Result<()> {
     let timeline = timeline_of_backup(&file);
     let ends = args.archive.as_deref().map(|it| Ends::read(Destination::open(it), timeline.as_deref()));
     let ends = ends.unwrap_or_default();
-    writeln!(out, "{}", ends.compare(revision, runbook::RESTORE_ARCHIVE))?;
+    writeln!(out, "{}", ends.compare(revision, stopped.last_index(), runbook::RESTORE_ARCHIVE))?;
     if !args.old_site_is_stopped {
         confirm(&Vec::from_iter(voters.map(|it| format!("{:?} ({:x})", it.name, it.id))))?;
         check()?;

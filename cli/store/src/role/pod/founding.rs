@@ -18,6 +18,7 @@ use fairlead_store::{Options, Seams, Store};
 use tokio::net::UnixStream;
 use tokio_util::sync::CancellationToken;
 
+use super::auth::ExistingRoot;
 use super::decision::{Pod, founding_obstacles};
 use super::observe;
 use super::settings::{self, Settings};
@@ -178,7 +179,7 @@ fn salvage(settings: &Settings, volume: &Volume, file: &Path) -> Result<i64> {
     saved.losses.iter().for_each(|loss| println!("lost: {loss}"));
     println!("continuing from revision {}; writes that never reached this member are lost", saved.revision);
     let ends = archive_ends(settings, timeline_of_backup(file).as_deref());
-    println!("{}", ends.compare(saved.revision, runbook::RESTORE_CHART));
+    println!("{}", ends.compare(saved.revision, stopped.last_index(), runbook::RESTORE_CHART));
     Ok(ends.revision.max(stopped.past().revision_max))
 }
 
@@ -235,9 +236,9 @@ async fn first_start(settings: &Settings, config: Config) -> Result<()> {
             return Ok(());
         };
         if !had_auth {
-            super::auth::enable(&anonymous.with_credentials(credentials.clone()), password).await?;
+            super::auth::enable(&anonymous.with_credentials(credentials.clone()), password, ExistingRoot::Kept).await?;
         }
-        // Also after enabling auth, which cannot give a password to a root that was added without one.
+        // Also after enabling auth, since the data may have had a root already.
         anonymous.authenticate(credentials).await.map(drop).context(
             "the data has another root password, or none. Put that into the Secret, and delete the pods to restart them; or \
              add --set-root-password to `pod restore`",

@@ -196,7 +196,7 @@ impl Supervisor<'_> {
             }
             Step::Serve => {
                 if let Some(password) = &settings.root_password {
-                    super::auth::enable(seen.client()?, password).await?;
+                    super::auth::enable(seen.client()?, password, super::auth::ExistingRoot::GetsPassword).await?;
                 }
                 self.report(String::new());
                 (self.is_settled, self.board.state().was_ready) = (true, true);

@@ -234,7 +234,7 @@ fn note_origin(flags: &Restore, config: &Config, file: &Path, point: Option<&Nam
     }
     // A backup of 0.5.0 shows its timeline only by its path.
     let source = archive::timeline_of_backup(file).or_else(|| Some(archive_of(&flags.file)?.1));
-    super::note_earlier_timelines(&config.data_dir, &Vec::from_iter(past.timelines.into_iter().chain(source)));
+    super::note_earlier_timelines(&config.data_dir, &Vec::from_iter(source.into_iter().chain(past.timeline)));
 }
 
 fn warn_of_higher(replaced: i64, newest: i64) {

@@ -12,7 +12,8 @@ pub(crate) fn choose(known: i64, members: usize, is_server: bool) -> i64 {
     if revision >= SHORT_REVISIONS_END {
         eprintln!(
             "warning: the new revision has more than 14 digits, which clients in Lua cannot send; the highest in the source, \
-             the archive and the replaced data is {known}. See docs/point-in-time.md#the-new-revision"
+             the archive and the replaced data is {known}. If that is another cluster's, which shares the archive, restore again \
+             with a --bump-revision of your own. See docs/point-in-time.md#the-new-revision"
         );
     }
     revision

@@ -100,6 +100,19 @@ async fn a_cluster_that_is_restored_from_a_file_keeps_the_keys_of_its_own_timeli
     let warning = "this cluster's files are not encrypted, unlike those of timeline-";
     assert!(node.logs(&[warning]).await, "{}", node.log());
     doctor_says(&node, &format!("warn  archive      default: {warning}")).await;
+
+    // The source's timeline counts before that of the replaced data, also if it is plain.
+    run(&node, &format!("snapshot save plain.db --endpoints={}", url(node.client_port)), 0, "saved").await;
+    node.kill().await;
+    let replace = restore.replace("token=new", "token=newer");
+    run(&node, &format!("{replace} plain.db --replace --data-dir=a"), 0, "restored").await;
+    assert_ne!(first_backup(&mut node, "a").await, "age-encryption");
+    node.kill().await;
+
+    // Without their records, the others show their encryption by their files.
+    shell(&node, "grep -l age1 archive/*/record.json | xargs rm").await;
+    node.start().await;
+    assert!(node.logs(&[warning]).await, "{}", node.log());
 }
 
 #[tokio::test]

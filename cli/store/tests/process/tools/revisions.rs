@@ -60,8 +60,10 @@ async fn a_replacement_below_the_former_revision_warns_each_time() {
         restore(&node, &format!("saved.db --replace --data-dir=d --initial-cluster-token={token} {flags}")).await
     };
     // Only its log has the last write.
-    let warnings = replace("a", "").await.1;
-    assert!(warnings.contains(" 3, and the restored store begins at 2;"), "{warnings}");
+    for token in ["a", "again"] {
+        let warnings = replace(token, "").await.1;
+        assert!(warnings.contains(" 3, and the restored store begins at 2;"), "{token}: {warnings}");
+    }
 
     let high = replace("b", "--bump-revision=50000000000000 --mark-compacted").await;
     assert_eq!(high, (50_000_000_000_002, String::new()));
