@@ -55,10 +55,12 @@ pub(crate) fn require_movable_contents(data_dir: &Path, wal_dir: Option<&Path>) 
     let inner_log = wal_dir.and_then(|log| Some(member.join(absolute(log).strip_prefix(absolute(&member)).ok()?)));
     let logs = ["wal", "log"].map(|name| member.join(name));
     let on_the_way = inner_log.iter().flat_map(|log| log.ancestors().take_while(|path| *path != member));
-    // A log's disk stays in use if `--wal-dir` reaches it by another path.
-    let is_kept = |log: &Path| inner_log.is_none() && wal_dir.is_some_and(|other| is_same(log, other));
+    // A link's disk stays in use if `--wal-dir` reaches it by another path. A mount would move with the old `member`, and
+    // deleting that would delete the new log.
+    let is_kept = |log: &Path| log.is_symlink() && inner_log.is_none() && wal_dir.is_some_and(|other| is_same(log, other));
     if let Some(log) = logs.iter().map(PathBuf::as_path).chain(on_the_way).find(|it| is_elsewhere(it) && !is_kept(it)) {
-        return Err(refusal(log, &log_advice(log)));
+        let is_unused = wal_dir.is_none() && unused_wal_disk(data_dir).is_some_and(|it| it == log);
+        return Err(refusal(log, &if is_unused { format!("try {UNUSED_WAL_DISK_ADVICE}") } else { log_advice(log) }));
     }
     let mut others = ["snap", "snap/db", "state"].into_iter().map(|name| member.join(name));
     others.find(|path| is_elsewhere(path)).map_or(Ok(()), |path| Err(refusal(&path, WHOLE_DIRECTORY)))
@@ -75,7 +77,7 @@ fn log_advice(log: &Path) -> String {
     let setting = "wal-dir, or --wal-dir,";
     match log.canonicalize() {
         Ok(target) if log.is_symlink() => format!("set {setting} to {}", target.display()),
-        Ok(_) => format!("mount that disk outside of `member` instead, and set {setting} to its new path"),
+        Ok(_) => format!("unmount it, mount that disk outside of `member` instead, and set {setting} to its new path"),
         Err(_) => format!("remove the link, and set {setting} to a directory on the log's disk"),
     }
 }

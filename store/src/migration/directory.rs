@@ -140,13 +140,13 @@ fn stage(layout: &Layout, wal_dir: &Path, config: &Config, engine: OpenEngine) -
     };
     if let Some(ahead) = Ahead::take(&layout.root).map_err(unused).ok().flatten() {
         let adopted = adopt(&ahead, layout, wal_dir, config, Arc::clone(&engine));
-        if adopted.and_then(|converted| complete(converted, layout, wal_dir, config)).map_err(unused).is_ok() {
+        if adopted.and_then(|converted| complete(converted, layout, config)).map_err(unused).is_ok() {
             return Ok(());
         }
         ahead.remove();
         layout.prepare()?;
     }
-    complete(convert(layout, wal_dir, config, engine)?, layout, wal_dir, config)
+    complete(convert(layout, wal_dir, config, engine)?, layout, config)
 }
 
 fn convert(layout: &Layout, wal_dir: &Path, config: &Config, engine: OpenEngine) -> Result<Converted, Error> {
@@ -173,23 +173,10 @@ fn check_not_removed(source: &Source, converter: &Converter) -> Result<(), Error
     Ok(())
 }
 
-/// Whether etcd has applied its committed entries and saved the result. When it stops, it deletes the spare file that it keeps
-/// beside its WAL, closes the WAL, and then commits the database.
-fn has_stopped_cleanly(database: &Path, wal_dir: &Path) -> Result<bool, Error> {
-    let Some((_, newest)) = wal::files(wal_dir)?.pop() else { return Ok(false) };
-    let has_spare = ["0.tmp", "1.tmp"].iter().any(|name| is_present(&wal_dir.join(name)));
-    Ok(!has_spare && database.metadata()?.modified()? >= newest.metadata()?.modified()?)
-}
-
 /// Adds the log, the members and the identity.
-fn complete(converted: Converted, layout: &Layout, wal_dir: &Path, config: &Config) -> Result<(), Error> {
+fn complete(converted: Converted, layout: &Layout, config: &Config) -> Result<(), Error> {
     let Converted { source, mut converter, engine } = converted;
     check_not_removed(&source, &converter)?;
-    // etcd 3.4 saves its index only with a change of a key, user or role. So even a clean stop leaves rejected requests after it.
-    let is_3_4 = !converter.is_from_3_5_on || converter.cluster_version.starts_with("3.4.");
-    if is_3_4 && has_stopped_cleanly(&layout.member.join("snap/db"), wal_dir)? {
-        converter.without_effect_until = source.wal.hard_state.commit;
-    }
     let (mut roster, owner) = (converter.roster.clone(), source.wal.owner);
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     let last_index = runtime.block_on(write_log(&source, &mut converter, &layout.staged_log(), config))?;
@@ -265,8 +252,9 @@ async fn fill_log(log: &Log, source: &Source, converter: &mut Converter, history
             )));
         }
         last = wal::Position { index: entry.index, term: entry.term };
-        let remedy = "start etcd on this directory, let it catch up, stop it with SIGTERM, and try again. If this error stays, \
-                      also put or delete a key before the stop";
+        // No file shows that a stop was clean, and even then etcd may not have applied all that was committed.
+        let remedy = "start etcd on all members, disarm any alarm, put a key, stop it with SIGTERM, and try again. If a \
+                      majority already runs Fairlead, keep it running, and replace this member by docs/runbooks/lost-disk.md";
         let payload = converter.convert(&entry).and_then(|it| converter.require_certain_members().map(|()| it));
         let payload = payload.map_err(|error| Error::Invalid(format!("{error}; {remedy}")))?;
         let id = LogId { term: entry.term, index: entry.index - 1 };

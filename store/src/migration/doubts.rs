@@ -70,7 +70,7 @@ impl Doubts {
         self.had_both_alarms = has_both || (self.had_both_alarms && self.has_alarm());
     }
 
-    /// Follows a command that has passed [`Doubts::check`]. `may_write` is false if it is known to have changed no key.
+    /// Follows a command that has passed [`Doubts::check`]. `may_write` is false if its user lacks the permission.
     pub(super) fn note(&mut self, command: &Command, may_write: bool) {
         match (command, &mut self.base) {
             (Command::Alarm(alarm), _) => {

@@ -2,7 +2,7 @@
 //!
 //! The result depends only on the entry, on the members, users and roles before it, and on settings that are equal across a cluster.
 //! So two members whose logs agreed under etcd have logs that agree here. An entry that etcd may have applied differently is an
-//! error, unless it is known to have had no effect.
+//! error.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -107,9 +107,6 @@ pub(super) struct Converter {
     auth: auth::EtcdLog,
     #[serde(default)]
     pub(super) doubts: Doubts,
-    /// The entries that are still to be converted, up to this index, have changed no key, user or role in etcd.
-    #[serde(skip)]
-    pub(super) without_effect_until: u64,
     /// etcd's cluster version after the last entry.
     pub(super) cluster_version: String,
     /// Whether etcd 3.5 or later has written the database. In a cluster of version 3.4, it applies entries by its own rules.
@@ -203,19 +200,14 @@ impl Converter {
         }
         let Some(request) = self.request(entry)? else { return Ok(seed::blank_entry()) };
         let is_3_4 = !self.is_from_3_5_on && self.cluster_version.starts_with("3.4.");
-        let is_without_effect = entry.index <= self.without_effect_until;
         let proposal = match auth::Change::from_etcd(entry.data.clone(), is_3_4).map_err(invalid(entry))? {
             Some(change) => self.follow_change(change),
             None => match self.write(request).map_err(invalid(entry))? {
-                Some(write) => self.follow_write(write, is_without_effect),
+                Some(write) => self.follow_write(write),
                 None => return Ok(seed::blank_entry()),
             },
         };
-        match proposal {
-            Ok(proposal) => Ok(payload(proposal)),
-            Err(_) if is_without_effect => Ok(seed::blank_entry()),
-            Err(doubt) => Err(invalid(entry)(doubt)),
-        }
+        proposal.map(payload).map_err(invalid(entry))
     }
 
     fn follow_change(&mut self, change: auth::Change) -> Result<Proposal, auth::Undecidable> {
@@ -223,10 +215,10 @@ impl Converter {
         self.auth.change(change).map(Proposal::Auth)
     }
 
-    fn follow_write(&mut self, write: Write, is_without_effect: bool) -> Result<Proposal, auth::Undecidable> {
+    fn follow_write(&mut self, write: Write) -> Result<Proposal, auth::Undecidable> {
         let access = write.access(&self.auth);
         self.doubts.check(&access, &write.command)?;
-        self.doubts.note(&write.command, !is_without_effect && access.command(&write.command).is_ok());
+        self.doubts.note(&write.command, access.command(&write.command).is_ok());
         Ok(write.into())
     }
 

@@ -294,7 +294,7 @@ async fn after_two_lost_volumes_only_a_command_on_the_survivor_founds_a_cluster(
     assert_eq!(pods.members().await.len(), 3);
 }
 
-/// One pod, with a copy of the database of a stopped etcd in `db`. Its root has no password.
+/// One pod, with a copy of the database of a stopped etcd in `db`. It has a user root.
 async fn beside_etcd_s_database(has_auth: bool, password: Option<&str>) -> Pods {
     let (pods, mut etcd) = (Pods::new(), Node::new("http", "--data-dir=d --logger=zap"));
     std::fs::write(pods.path("size"), "1").unwrap();

@@ -173,7 +173,9 @@ impl Preparer {
         let (member, root) = (self.data_dir.join("member"), self.data_dir.display());
         let resolve = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
         disks::require_movable_member(&self.data_dir, self.wal_dir.as_deref())?;
-        disks::require_plain(&self.data_dir.join(staged::NAME))?;
+        for name in [staged::NAME, staged::PART, data_dir::SWITCHED] {
+            disks::require_plain(&self.data_dir.join(name))?;
+        }
         let device = rustix::fs::statvfs(&self.data_dir)?;
         let (free, size) = (device.f_bavail * device.f_frsize, u64::try_from(ctx.mvcc.sizes().in_use).unwrap_or(0));
         let needed = size + size / 4 + HEADROOM_BYTES;

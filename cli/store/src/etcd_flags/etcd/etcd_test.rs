@@ -43,6 +43,11 @@ fn each_way_in_which_etcd_would_differ_is_named() {
         ("3.6.0", "--experimental-initial-corrupt-check", "", None),
         ("3.7.0", "--experimental-initial-corrupt-check", "", Some("no flag --experimental-initial-corrupt-check")),
         ("3.5.0", "--logger=capnslog", "", Some("no logger capnslog")),
+        ("3.5.0", "--cors=https://a:1,https://b", "", Some("needs a port")),
+        ("3.5.0", "--cors=https://a:1", "", None),
+        ("3.5.5", "--experimental-compact-hash-check-time=0s", "", Some("above 0")),
+        ("3.5.2", "--experimental-enable-lease-checkpoint-persist", "", Some("needs enable-lease-checkpoint")),
+        ("3.5.0", "--enable-v2 --v2-deprecation=write-only", "", Some("contradicts")),
         ("3.5.0", "--force-new-cluster", "", Some("remove the other members")),
         ("3.5.0", "--quota-backend-bytes=1000000", "", Some("too small")),
     ] {
@@ -68,6 +73,8 @@ fn the_printed_settings_keep_every_protection_that_the_release_has() {
     let revoking = with("3.6.0", "client-transport-security: {trusted-ca-file: /ca, crl-file: /crl}");
     assert!(!revoking.is_file && revoking.lines.contains(&"--client-crl-file=/crl".to_owned()), "{revoking:?}");
     assert!(described("3.5.16", "--client-cert-allowed-cn=a", "", 0).is_file);
+    assert_eq!(described("3.4.23", "--client-cert-allowed-cn=a", "", 0).left_out, ["client-cert-allowed-cn (A PROTECTION)"]);
+    assert!(described("3.5.0", "--cors=https://a", "", 0).lines.iter().any(|it| it.contains("https://a:443")));
     assert_eq!(described("3.4.23", "--client-cert-allowed-cn=a", "", 0).left_out, ["client-cert-allowed-cn"]);
 }
 

@@ -114,7 +114,7 @@ impl Launch {
         let lacking = lacking.into_iter().filter(|flag| flag.effect == Effect::Full);
         let mut described = EtcdSettings::default();
         (described.release, described.is_file, described.lines) = (release.to_string(), is_file, lines);
-        described.left_out = lacking.map(|flag| flag.name.to_owned()).collect();
+        described.left_out = lacking.map(|flag| format!("{}{}", flag.name, if is_protective(flag) { " (A PROTECTION)" } else { "" })).collect();
         let exits = reading.exits.iter().map(|reason| format!("etcd would exit, because {reason}"));
         described.differences = exits.chain(differences.into_values()).collect();
         described
@@ -162,7 +162,11 @@ impl Launch {
     fn for_etcd(&self, flag: &'static Flag, quota: Option<u64>, is_file: bool) -> Option<String> {
         let has = |name| self.own.contains_key(name);
         Some(match flag.name {
-            "config-file" | "log-output" | "version" | FORCE => return None,
+            "config-file" | "log-output" | "version" | "enable-v2" | "v2-deprecation" | FORCE => return None,
+            "enable-lease-checkpoint-persist" if self.text(known("enable-lease-checkpoint")) != "true" => return None,
+            "self-signed-cert-validity" if self.text(flag) == "0" => return None,
+            // Without the setting, etcd would allow every origin.
+            "cors" if has("cors") && !self.text(flag).contains('*') => with_ports(self.text(flag)),
             name if name.starts_with("discovery") || flag.kind == Kind::Ignored => return None,
             "data-dir" => self.data_dir(),
             // With `new`, etcd would serve an empty store if its directory were missing.
@@ -179,6 +183,14 @@ impl Launch {
 
 fn known(name: &str) -> &'static Flag {
     table::find(name).expect("only names of the table are asked for")
+}
+
+fn with_ports(origins: &str) -> String {
+    let with_port = |origin: &str| match origin.trim() {
+        origin if release::has_port(origin) => origin.to_owned(),
+        origin => format!("{origin}:{}", if origin.starts_with("https:") { 443 } else { 80 }),
+    };
+    origins.split(',').map(with_port).collect::<Vec<_>>().join(",")
 }
 
 fn is_for_a_first_start(flag: &Flag) -> bool {

@@ -19,7 +19,7 @@ pub(super) struct Printed {
 pub(super) fn as_flags(release: Release, settings: &[(&'static Flag, String)]) -> Printed {
     let (mut lines, mut lacking) = (Vec::new(), Vec::new());
     for (flag, text) in settings {
-        match release.flag_name(flag).filter(|_| release.understands(flag, text)) {
+        match release.flag_name(flag).filter(|_| release.understands(flag, text) && release.objection(flag, text).is_none()) {
             Some(name) => lines.push(format!("--{name}={}", quoted(&plain(flag, text)))),
             None => lacking.push(*flag),
         }
@@ -30,7 +30,7 @@ pub(super) fn as_flags(release: Release, settings: &[(&'static Flag, String)]) -
 pub(super) fn as_file(release: Release, settings: &[(&'static Flag, String)]) -> Printed {
     let (mut lines, mut blocks, mut lacking) = (Vec::new(), BTreeMap::<String, Vec<String>>::new(), Vec::new());
     for (flag, text) in settings {
-        let Some(path) = release.key(flag) else {
+        let Some(path) = release.key(flag).filter(|_| release.objection(flag, text).is_none()) else {
             lacking.push(*flag);
             continue;
         };

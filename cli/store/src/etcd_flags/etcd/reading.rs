@@ -41,6 +41,7 @@ impl Reading {
             None => reading.variables(variables, &given),
         }
         reading.check_logging();
+        reading.check_combinations();
         reading
     }
 
@@ -86,6 +87,7 @@ impl Reading {
     }
 
     fn set(&mut self, flag: &'static Flag, origin: Origin, spelt: &str, text: String) {
+        self.exits.extend(self.release.objection(flag, &text).map(|why| format!("it rejects {spelt}: {why}")));
         if let Err(invalid) = self.settings.set(flag, origin, spelt, text) {
             self.exits.push(invalid.what);
         }
@@ -118,6 +120,26 @@ impl Reading {
                 _ => {}
             }
         }
+    }
+
+    fn check_combinations(&mut self) {
+        let settings = &self.settings;
+        let is_on = |name| settings.flag(name).unwrap_or(false);
+        let is_write_only = settings.is_set("v2-deprecation") && settings.text("v2-deprecation") != "not-yet";
+        let is_never_valid = settings.text("self-signed-cert-validity") == "0";
+        let conflicts = [
+            (
+                is_on("enable-lease-checkpoint-persist") && !is_on("enable-lease-checkpoint"),
+                "enable-lease-checkpoint-persist needs enable-lease-checkpoint",
+            ),
+            (is_on("enable-v2") && is_write_only, "enable-v2 contradicts v2-deprecation"),
+            ((is_on("auto-tls") || is_on("peer-auto-tls")) && is_never_valid, "self-signed-cert-validity is 0"),
+            (
+                !settings.text("discovery-srv").is_empty() && settings.is_set("initial-cluster"),
+                "it has both discovery-srv and initial-cluster",
+            ),
+        ];
+        self.exits.extend(conflicts.into_iter().filter(|(holds, _)| *holds).map(|(_, reason)| reason.to_owned()));
     }
 
     fn check_logging(&mut self) {

@@ -7,6 +7,7 @@ use std::str::FromStr;
 
 use crate::etcd_flags::file::nested_keys;
 use crate::etcd_flags::table::{self, Flag, Kind};
+use crate::etcd_flags::value;
 
 /// A release of etcd 3.4 to 3.7.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,6 +122,17 @@ impl Release {
         !(flag.name.contains("-allowed-") && text.contains(',')) || self.has(LISTS_OF_NAMES)
     }
 
+    /// Why the release exits at a value that Fairlead accepts.
+    pub(super) fn objection(self, flag: &Flag, text: &str) -> Option<&'static str> {
+        let is_zero = || value::time(text).is_ok_and(|time| time.is_zero());
+        match flag.name {
+            "cors" if text != "*" && !text.split(',').all(has_port) => Some("each origin needs a port"),
+            "auth-token" if text.contains("sign-method=EdDSA") && !self.has(FROM_3_6) => Some("it has no EdDSA"),
+            "compact-hash-check-time" if is_zero() => Some("it must be above 0"),
+            _ => None,
+        }
+    }
+
     /// The release's name for `flag` on the command line.
     pub(super) fn flag_name(self, flag: &Flag) -> Option<String> {
         spellings(flag).find(|name| self.has_flag(name))
@@ -131,6 +143,10 @@ impl Release {
         let nested = nested_keys().filter(|(_, name)| *name == flag.name).map(|(path, _)| path);
         nested.chain(spellings(flag)).find(|path| self.has_key(path, flag))
     }
+}
+
+pub(super) fn has_port(origin: &str) -> bool {
+    origin.rsplit_once(':').is_some_and(|(_, port)| port.trim().parse::<u16>().is_ok())
 }
 
 fn spellings(flag: &Flag) -> impl Iterator<Item = String> {

@@ -53,6 +53,7 @@ pub(super) fn run(args: &Args, runtime: &Runtime) -> Result<()> {
     let location = Location::new(&args.data_dir, args.wal_dir.as_deref());
     let (stopped, mut connection) = (location.open()?, args.connection.settings()?);
     let position = standby(&stopped, &location)?;
+    stopped.require_replaceable()?;
     let (own, others): (Vec<_>, Vec<_>) = stopped.members().into_iter().partition(|it| it.id == position.member);
     let config = cluster_of_one(&location, &position.name, &own[0].peer_ur_ls)?;
     // ETCDCTL_ENDPOINTS often names the local member.

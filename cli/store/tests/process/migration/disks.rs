@@ -228,14 +228,15 @@ async fn a_mounted_wal_is_refused_while_etcd_runs_and_opens_after_an_earlier_imp
     machine.server.stop(Signal::KILL).await;
     machine.move_to_disk().await;
     machine.server.start(&etcd).await;
-    for flags in ["", "--wal-dir=data/member/wal"] {
+    shell(&machine.server, "mkdir twice; mount --bind disk twice").await;
+    for flags in ["", "--wal-dir=data/member/wal", "--wal-dir=twice"] {
         let refusal = run(&machine.server, &format!("import-ahead --data-dir=data {flags}")).await.unwrap_err();
         assert!(refusal.contains("mount that disk outside"), "{refusal}");
     }
     machine.server.stop(Signal::KILL).await;
 
     // What the import of 0.5.0 and a reboot have left.
-    shell(&machine.server, "umount data/member/wal; cp -a disk/. data/member/wal").await;
+    shell(&machine.server, "umount twice data/member/wal; cp -a disk/. data/member/wal").await;
     machine.try_to(Action::Import).await.unwrap();
     machine.attach().await;
     let mut doctor = Command::new(crate::PROGRAM);

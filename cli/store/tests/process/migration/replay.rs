@@ -1,7 +1,7 @@
 //! An import has the effect of etcd's own replay of its log, or is refused with advice that works.
 
 use fairlead_chaos_tests::cluster::process::Target;
-use fairlead_etcd_client::kv;
+use fairlead_etcd_client::{Client, kv};
 use fairlead_proto::etcd::authpb::permission::Type;
 use fairlead_proto::etcd::etcdserverpb::{
     self as pb, auth_client::AuthClient, kv_client::KvClient, lease_client::LeaseClient,
@@ -129,14 +129,20 @@ async fn written(etcd: &Target, log: &Log, signal: Signal) -> Server {
     server
 }
 
-/// Clears the alarms, under which not everything can be read.
-async fn observed(server: &Server) -> String {
-    let root = server.login("root");
+/// Returns the alarms that were active.
+async fn disarm(root: &Client) -> Vec<pb::AlarmMember> {
     let mut alarms = root.alarm(pb::AlarmRequest::default()).await.unwrap().alarms;
     alarms.sort_by_key(|it| it.alarm);
     for &pb::AlarmMember { member_id, alarm } in &alarms {
         root.alarm(pb::AlarmRequest { action: AlarmAction::Deactivate.into(), member_id, alarm }).await.unwrap();
     }
+    alarms
+}
+
+/// Clears the alarms, under which not everything can be read.
+async fn observed(server: &Server) -> String {
+    let root = server.login("root");
+    let alarms = disarm(&root).await;
     format!("{alarms:?} {:?} {:?}", served(&root).await, root.role_get("app").await.unwrap().perm)
 }
 
@@ -146,10 +152,15 @@ async fn compare(etcd: &Target, log: &Log, signal: Signal) -> Option<String> {
     let refusal = server.try_start(&fairlead()).await.err();
     if let Some(refusal) = &refusal {
         let is_advised = refusal.contains("stop it with SIGTERM") && refusal.contains("etcd's files are unchanged");
-        assert!(is_advised && signal == Signal::KILL, "{signal:?} after {log:#?}: {refusal}");
         server.start(etcd).await;
         // etcd logs that it is ready before it handles SIGTERM.
         Caller::logged_in(&server, "root").await;
+        let root = server.login("root");
+        // etcd 3.4 saves its position only with a change of a key, so even a clean stop leaves rejected requests after it.
+        let is_3_4 = root.status().await.unwrap().version.starts_with("3.4.");
+        assert!(is_advised && (signal == Signal::KILL || is_3_4), "{signal:?} after {log:#?}: {refusal}");
+        disarm(&root).await;
+        root.put(kv::put("/saved", "")).await.unwrap();
         server.stop(Signal::TERM).await;
         server.try_start(&fairlead()).await.unwrap_or_else(|error| panic!("{log:#?}: {error}"));
     }
@@ -276,7 +287,7 @@ impl Generator {
 async fn generated_logs_are_imported_as_etcd_replays_them_or_are_refused() {
     const THEMES: [Theme; 5] = [Theme::Plain, Theme::Alarms, Theme::Tokens, Theme::Permissions, Theme::Everything];
     let Some(etcd) = real_etcd() else { return };
-    let (mut killed, mut refused) = (0, 0);
+    let (mut logs, mut refused) = ([0; 2], [0; 2]);
     for seed in super::seeds(5, 100) {
         let theme = THEMES[seed as usize % THEMES.len()];
         let log = Generator { rng: StdRng::seed_from_u64(seed), theme }.log();
@@ -284,7 +295,8 @@ async fn generated_logs_are_imported_as_etcd_replays_them_or_are_refused() {
         eprintln!("seed {seed}: {theme:?}");
         let refusal = compare(&etcd, &log, signal).await;
         assert!(theme != Theme::Plain || refusal.is_none(), "{log:#?}: {refusal:?}");
-        (killed, refused) = (killed + u32::from(signal == Signal::KILL), refused + u32::from(refusal.is_some()));
+        let kind = usize::from(signal == Signal::TERM);
+        (logs[kind], refused[kind]) = (logs[kind] + 1, refused[kind] + u32::from(refusal.is_some()));
     }
-    eprintln!("{refused} of the {killed} logs of a killed etcd were refused");
+    eprintln!("after SIGKILL and after SIGTERM, {refused:?} of {logs:?} logs were refused");
 }
