@@ -201,7 +201,7 @@ mod on {
     use std::cell::Cell;
     use std::sync::OnceLock;
 
-    use super::{AnyBug, Bug};
+    use crate::planted::{AnyBug, Bug};
 
     /// The variable with the number of the bug of a process.
     pub const ENVIRONMENT: &str = "FAIRLEAD_PLANTED";

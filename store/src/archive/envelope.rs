@@ -201,7 +201,7 @@ pub fn unpack_backup(
 pub(super) mod tests {
     use age::secrecy::ExposeSecret as _;
 
-    use super::super::segment::is_damage;
+    use crate::archive::segment::is_damage;
     use super::*;
 
     #[expect(deprecated, reason = "X25519 is what `age-keygen` makes by default")]
