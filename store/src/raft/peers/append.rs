@@ -22,7 +22,8 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::client::{Greeted, unreachable};
+use super::client::Greeted;
+use super::network::unreachable;
 use super::contact::Contact;
 use crate::planted::{self, Bug, NamedBug};
 use crate::raft::base::timing::Timing;

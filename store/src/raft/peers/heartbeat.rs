@@ -12,7 +12,7 @@ use openraft::errors::RPCError;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use super::client::unreachable;
+use super::network::unreachable;
 use crate::raft::base::types::{AppendError, AppendResult, TypeConfig};
 
 type Response = Result<AppendResult, RPCError<TypeConfig>>;

@@ -20,6 +20,7 @@ mod links;
 pub(super) mod members;
 pub(super) mod messages;
 pub(super) mod metered;
+mod network;
 pub(super) mod patience;
 pub(super) mod probe;
 pub(super) mod snapshot;
@@ -28,7 +29,8 @@ mod way;
 mod witness;
 
 pub use client::Dial;
-pub(crate) use client::{Factory, Peers};
+pub(crate) use client::Peers;
+pub(crate) use network::Factory;
 pub(crate) use contact::Contacts;
 pub(crate) use forward::{Binding, Forwarded, NotProposed};
 pub(crate) use hello::{Identity, Incarnations, put_version};
