@@ -25,6 +25,8 @@ pub const RESERVE_BYTES_DEFAULT: u64 = 256 * 1024 * 1024;
 
 /// At most this part of the device is kept as a reserve, so that a small volume can be used at all.
 const RESERVE_DEVICE_PART_MAX: u64 = 20;
+/// Space is also tight below this, or below a quarter of a small device, whose reserve can fill between two samples.
+const TIGHT_BYTES: u64 = 256 << 20;
 
 #[derive(Debug)]
 struct Shared {
@@ -76,7 +78,7 @@ impl Reserve {
         *self.shared.low.borrow()
     }
 
-    /// Whether less than twice the reserve was free when the device was last asked: space that can be given back should be.
+    /// Whether little more than the reserve was free when the device was last asked: space that can be given back should be.
     pub(crate) fn is_tight(&self) -> bool {
         self.low() || self.shared.is_tight.load(Ordering::Relaxed)
     }
@@ -129,7 +131,9 @@ impl Reserve {
 
     /// Takes the free bytes and the size of each device.
     fn judge_all(&self, devices: &[(u64, u64)]) -> (bool, bool) {
-        let is_tight = |&(free, size): &(u64, u64)| free < 2 * self.shared.bytes.min(size / RESERVE_DEVICE_PART_MAX);
+        let is_tight = |&(free, size): &(u64, u64)| {
+            free < (2 * self.shared.bytes.min(size / RESERVE_DEVICE_PART_MAX)).max(TIGHT_BYTES.min(size / 4))
+        };
         self.shared.is_tight.store(devices.iter().any(is_tight), Ordering::Relaxed);
         let was_low = self.low();
         let is_low = |&(free, size): &(u64, u64)| {
@@ -185,7 +189,7 @@ mod tests {
     #[test]
     fn space_is_tight_before_it_is_low() {
         let reserve = Reserve::new(Path::new("/"), 100);
-        let judged = [200, 199, 99, 200].map(|free| (reserve.judge(free, 10_000).0, reserve.is_tight()));
+        let judged = [2_500, 2_499, 99, 2_500].map(|free| (reserve.judge(free, 10_000).0, reserve.is_tight()));
         assert_eq!(judged, [(false, false), (false, true), (true, true), (false, false)]);
     }
 

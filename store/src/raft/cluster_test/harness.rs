@@ -187,6 +187,10 @@ impl Member {
         Member { config, engine, options, id, disk, generations, stop, task }
     }
 
+    pub(super) fn log_files(&self) -> usize {
+        log::Disk::list(&*self.disk, &self.config.data_dir.join("member/log")).unwrap().len()
+    }
+
     /// A copy of this stopped member's log.
     pub(super) fn copy_log(&self) -> log::MemDisk {
         use log::Disk as _;

@@ -105,6 +105,26 @@ async fn the_log_is_kept_during_a_snapshot_transfer_up_to_a_limit() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_former_leader_purges_what_it_kept_for_a_slow_follower() {
+    let mut cluster = Cluster::simulated(3);
+    for member in &mut cluster.members {
+        (member.config.log_segment_bytes, member.config.log_retained_bytes_max) = (32 << 10, 64 << 10);
+    }
+    let leader = cluster.start(0..3).await;
+    let (slow, next) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.links().held_appends.insert(slow);
+    for _ in 0..16 {
+        cluster.put(leader, "large", &"v".repeat(32 << 10)).await.unwrap();
+        sleep(10 * MS).await;
+    }
+    let kept = cluster.members[leader].log_files();
+    cluster.move_leader(leader, next).await.unwrap();
+    sleep(1_000 * MS).await;
+    let left = cluster.members[leader].log_files();
+    assert!(left + 8 <= kept, "{left} of {kept} files are left");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_waits_until_its_receiver_has_space() {
     let mut cluster = Cluster::simulated(3);
     for member in &mut cluster.members {

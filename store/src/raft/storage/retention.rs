@@ -60,7 +60,7 @@ impl Retention {
     pub(crate) async fn run(self, replica: Arc<Replica>, shutdown: CancellationToken) {
         let mut metrics = replica.raft.metrics();
         let purging = async {
-            let mut requested = None;
+            let (mut requested, mut has_led) = (None, false);
             while metrics.changed().await.is_ok() {
                 let reach = Reach::of(&metrics.borrow_and_update());
                 let surplus = self.surplus(&reach);
@@ -69,12 +69,17 @@ impl Retention {
                 {
                     return;
                 }
+                // A leader postpones a purge until every stream has passed it, so a target that kept rising might never be met.
+                // If it stops leading meanwhile, only a higher target makes openraft go on.
+                let (leads, postponed) = (metrics.borrow_watched().state.is_leader(), requested > reach.purged);
+                has_led = leads || (has_led && postponed);
+                let dropped = requested.filter(|_| has_led && !leads);
+                let surplus = surplus.max(dropped.map(|index: u64| index + 1));
                 let upto = self.purgeable(&replica, self.archived(&replica, surplus, reach), reach);
-                // openraft postpones a purge until every stream has passed it, so a target that kept rising might never be met.
-                if reach.purged >= requested
-                    && let Some(upto) = upto.filter(|upto| Some(*upto) > reach.purged)
+                if (!postponed || dropped.is_some())
+                    && let Some(upto) = upto.filter(|upto| Some(*upto) > reach.purged.max(dropped))
                 {
-                    requested = Some(upto);
+                    (requested, has_led) = (dropped.or(Some(upto)), leads);
                     if replica.raft.trigger().purge_log(upto).await.is_err() {
                         return;
                     }
