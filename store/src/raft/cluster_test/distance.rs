@@ -38,6 +38,25 @@ async fn five_members_write_read_and_renew_leases_in_one_term() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_follower_reads_and_renews_when_near_members_become_far() {
+    simulated::this_thread(4);
+    let mut cluster = Cluster::new(5);
+    let leader = cluster.start(0..5).await;
+    let follower = (leader + 1) % 5;
+    cluster.put(follower, "k", "v").await.unwrap();
+    let mut leases = LeaseClient::new(cluster.client(follower));
+    let id = leases.lease_grant(pb::LeaseGrantRequest { ttl: 30, id: 0 }).await.unwrap().into_inner().id;
+    sleep(5_000 * MS).await;
+
+    cluster.links().delay = 300 * MS;
+    for _ in 0..5 {
+        let renewals = leases.lease_keep_alive(futures::stream::iter([pb::LeaseKeepAliveRequest { id }]));
+        assert_eq!(renewals.await.unwrap().into_inner().message().await.unwrap().unwrap().ttl, 30);
+        assert_eq!(cluster.get(follower, "k").await.unwrap(), "v");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lost_leader_is_replaced_in_one_election() {
     let (cluster, mut leader) = start_far(3, 2).await;
     for round in 0..6 {

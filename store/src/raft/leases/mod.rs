@@ -145,12 +145,12 @@ impl Leases {
 
     /// Extends a lease. `None`: no such lease.
     pub(super) async fn renew(&self, id: i64) -> Result<Option<i64>, Unserved> {
-        let there = |leader| self.peers.renew_lease(leader, id, self.replica.timing.election);
+        let there = |leader| self.peers.renew_lease(leader, id, self.replica.timing.budget);
         self.ask_leader(|| self.renew_as_leader(id), there).await
     }
 
     pub(super) async fn time(&self, id: i64) -> Result<Option<LeaseTime>, Unserved> {
-        let there = |leader| self.peers.lease_time(leader, id, self.replica.timing.election);
+        let there = |leader| self.peers.lease_time(leader, id, self.replica.timing.budget);
         self.ask_leader(|| self.lease_time_as_leader(id), there).await
     }
 

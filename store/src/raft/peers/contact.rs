@@ -19,6 +19,9 @@ use crate::member::version;
 use crate::metrics;
 use crate::raft::base::types::{LogId, term_of};
 
+/// One measurement raises the time limits by no more than this round trip: a longer one is rather a peer that was paused.
+const SUDDEN_ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
+
 /// The way to one peer.
 pub(crate) struct Contact {
     pub(super) sent_bytes: IntCounter,
@@ -28,6 +31,8 @@ pub(crate) struct Contact {
     round_trip: Histogram,
     /// The round trip without the delays of load, once it has been measured.
     least_round_trip: Mutex<Option<Duration>>,
+    /// The round trip that time limits allow for, in microseconds. It follows a link that has become slow at once.
+    latest_round_trip: AtomicU64,
     active: IntGauge,
     lost: IntCounter,
     is_active: AtomicBool,
@@ -58,6 +63,7 @@ impl Contact {
             received_failures: families.peer_received_failures_total.with_label_values(&[&remote]),
             round_trip: families.peer_round_trip_time_seconds.with_label_values(&[&remote]),
             least_round_trip: Mutex::new(None),
+            latest_round_trip: AtomicU64::new(0),
             active: families.active_peers.with_label_values(&[&local, &remote]),
             lost: families.disconnected_peers_total.with_label_values(&[&local, &remote]),
             is_active: AtomicBool::new(false),
@@ -136,7 +142,10 @@ impl Contact {
     /// Records the shortest of some round trips. The estimate rises slowly, since a longer one is more often load than distance.
     fn measured(&self, shortest: Duration) {
         let mut least = self.least_round_trip.lock().expect("no holder panics");
-        *least = Some(least.map_or(shortest, |least| shortest.min(least + least / 4)));
+        let estimate = least.map_or(shortest, |least| shortest.min(least + least / 4));
+        *least = Some(estimate);
+        let latest = shortest.min(SUDDEN_ROUND_TRIP_MAX).max(estimate);
+        self.latest_round_trip.store(latest.as_micros() as u64, Ordering::Relaxed);
     }
 
     /// An append or a heartbeat goes out; how long after the one before.
@@ -153,7 +162,7 @@ pub(crate) struct Contacts {
     me: u64,
     families: metrics::Network,
     all: Arc<Mutex<HashMap<u64, Arc<Contact>>>>,
-    /// The longest of the least round trips, in microseconds. Reads and renewals use it, so it takes no lock.
+    /// The longest of the latest round trips, in microseconds. Reads and renewals use it, so it takes no lock.
     farthest: Arc<AtomicU64>,
     pub(super) removed: CancellationToken,
 }
@@ -185,8 +194,8 @@ impl Contacts {
     pub(super) fn measured(&self, contact: &Contact, shortest: Duration) {
         contact.measured(shortest);
         let all = self.all.lock().expect("no holder panics");
-        let farthest = all.values().filter_map(|it| *it.least_round_trip.lock().expect("no holder panics")).max();
-        self.farthest.store(farthest.map_or(0, |it| it.as_micros() as u64), Ordering::Relaxed);
+        let farthest = all.values().map(|it| it.latest_round_trip.load(Ordering::Relaxed)).max();
+        self.farthest.store(farthest.unwrap_or(0), Ordering::Relaxed);
     }
 
     pub(super) fn farthest(&self) -> Duration {

@@ -5,6 +5,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use futures::future::{FutureExt, try_join};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
@@ -64,21 +65,30 @@ pub(super) async fn make(ctx: &Context, request: &Request) -> Result<u64, Status
 async fn decide(ctx: &Context, node: &Handle, request: &Request) -> Result<Step, Status> {
     loop {
         let probes = node.strict_reconfig_check() && matches!(request, Request::Add(_) | Request::Remove(_));
-        let links = if probes { node.links().await } else { rules::Links::new() };
-        let strict = |members: &[_]| match node.strict_reconfig_check() {
-            true => rules::keeps_quorum(request, members, &links),
+        let strict = |members: &[_], links: &rules::Links| match node.strict_reconfig_check() {
+            true => rules::keeps_quorum(request, members, links),
             false => Ok(()),
         };
-        // Before the barrier too: without a quorum, this is a better response than a timeout.
-        strict(&ctx.members.list())?;
-        ctx.consensus.read_barrier().await?;
+        let probed = async {
+            let links = if probes { node.links().await } else { rules::Links::new() };
+            // Before the barrier too: without a quorum, this is a better response than a timeout.
+            strict(&ctx.members.list(), &links)?;
+            let caught_up = match request {
+                Request::Promote(id) => node.has_caught_up(*id).await,
+                _ => false,
+            };
+            Ok::<_, Status>((links, caught_up))
+        };
+        // At the same time, since far members need most of etcdctl's five seconds for the change itself.
+        let ((links, caught_up), barrier) = try_join(probed, ctx.consensus.read_barrier().map(Ok)).await?;
+        barrier?;
         let roster = idle_roster(ctx).await;
         let members = ctx.members.list();
-        strict(&members)?;
+        strict(&members, &links)?;
         let seat = rules::seat_after(request, &members, ctx.extras().options.cluster.learners_max)?;
         let member = match request {
             Request::Add(seat) => unused_id(&seat.peer_urls, &roster),
-            Request::Promote(id) => require_ready(ctx, node, *id).await?,
+            Request::Promote(id) => require_ready(ctx, node, *id, caught_up)?,
             Request::Update(id, _) => *id,
             Request::Remove(id) => upgrade_without(ctx, node, *id).await,
         };
@@ -116,14 +126,13 @@ fn unused_id(peer_urls: &[String], roster: &Roster) -> u64 {
     unused.expect("few ids are used")
 }
 
-async fn require_ready(ctx: &Context, node: &Handle, learner: u64) -> Result<u64, Status> {
+fn require_ready(ctx: &Context, node: &Handle, learner: u64, caught_up: bool) -> Result<u64, Status> {
     let started = ctx.members.get(learner).is_some_and(|member| !member.name.is_empty());
-    let ready = started && node.has_caught_up(learner).await;
     let status = node.status();
     if status.leader != Some(status.member) {
         return Err(NOT_LEADER.into());
     }
-    if ready { Ok(learner) } else { Err(LEARNER_NOT_READY.into()) }
+    if started && caught_up { Ok(learner) } else { Err(LEARNER_NOT_READY.into()) }
 }
 
 /// A member that is down keeps the cluster version from being raised, and so would keep itself from being removed. The
@@ -159,6 +168,7 @@ pub(super) async fn promote(ctx: &Context, learner: u64) -> Result<(), Status> {
                 }
             };
             match promoted {
+                Ok(()) if ctx.members.get(learner).is_some_and(|member| !member.is_learner) => return Ok(()),
                 // So that the response lists it as a voter.
                 Ok(()) => return Ok(ctx.consensus.read_barrier().await?),
                 Err(status) if status.message() == NOT_LEADER.text => sleep(POLL).await,
