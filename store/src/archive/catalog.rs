@@ -301,7 +301,8 @@ pub(super) mod tests {
             let timeline = random(&mut StdRng::seed_from_u64(seed));
             for end in 0..62 {
                 let exists = timeline.backups.iter().any(|backup| reaches(backup, &timeline.segments, end));
-                for point in [Point::Revision(end.cast_signed()), Point::Position(crate::archive::Position::before(end))]
+                for point in
+                    [Point::Revision(end.cast_signed()), Point::Position(crate::archive::Position::before(end))]
                 {
                     let found = timeline.chain_to(point).map(|chain| reaches(&chain.backup, &chain.segments, end));
                     assert_eq!(found, exists.then_some(true), "seed {seed}: {point}");

@@ -26,11 +26,7 @@ pub struct End {
 ///
 /// # Errors
 /// Those of the destination.
-pub fn visit_ends(
-    destination: &Destination,
-    first: Option<&str>,
-    visit: &mut dyn FnMut(End),
-) -> io::Result<()> {
+pub fn visit_ends(destination: &Destination, first: Option<&str>, visit: &mut dyn FnMut(End)) -> io::Result<()> {
     let mut names = destination.directories()?;
     names.retain(|name| name.starts_with(TIMELINE_PREFIX));
     names.sort_by_key(|name| Some(name.as_str()) != first);

@@ -201,8 +201,8 @@ pub fn unpack_backup(
 pub(super) mod tests {
     use age::secrecy::ExposeSecret as _;
 
-    use crate::archive::segment::is_damage;
     use super::*;
+    use crate::archive::segment::is_damage;
 
     #[expect(deprecated, reason = "X25519 is what `age-keygen` makes by default")]
     pub(in crate::archive) fn new_keys() -> Keys {

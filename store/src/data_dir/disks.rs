@@ -57,7 +57,8 @@ pub(crate) fn require_movable_contents(data_dir: &Path, wal_dir: Option<&Path>) 
     let on_the_way = inner_log.iter().flat_map(|log| log.ancestors().take_while(|path| *path != member));
     // A link's disk stays in use if `--wal-dir` reaches it by another path. A mount would move with the old `member`, and
     // deleting that would delete the new log.
-    let is_kept = |log: &Path| log.is_symlink() && inner_log.is_none() && wal_dir.is_some_and(|other| is_same(log, other));
+    let is_kept =
+        |log: &Path| log.is_symlink() && inner_log.is_none() && wal_dir.is_some_and(|other| is_same(log, other));
     if let Some(log) = logs.iter().map(PathBuf::as_path).chain(on_the_way).find(|it| is_elsewhere(it) && !is_kept(it)) {
         let is_unused = wal_dir.is_none() && unused_wal_disk(data_dir).is_some_and(|it| it == log);
         return Err(refusal(log, &if is_unused { format!("try {UNUSED_WAL_DISK_ADVICE}") } else { log_advice(log) }));

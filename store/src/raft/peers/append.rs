@@ -23,8 +23,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use super::client::Greeted;
-use super::network::unreachable;
 use super::contact::Contact;
+use super::network::unreachable;
 use crate::planted::{self, Bug, NamedBug};
 use crate::raft::base::timing::Timing;
 use crate::raft::base::types::{AppendError, AppendRequest, AppendResult, LogId, TypeConfig, term_of};

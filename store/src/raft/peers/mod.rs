@@ -30,10 +30,10 @@ mod witness;
 
 pub use client::Dial;
 pub(crate) use client::Peers;
-pub(crate) use network::Factory;
 pub(crate) use contact::Contacts;
 pub(crate) use forward::{Binding, Forwarded, NotProposed};
 pub(crate) use hello::{Identity, Incarnations, put_version};
 pub(crate) use http_calls::{CLUSTER_ID_HEADER, Fetched, MEMBERS_PATH, fetch_members};
 pub(crate) use line::Dials;
+pub(crate) use network::Factory;
 pub use way::{Failure, InProcess, Way};

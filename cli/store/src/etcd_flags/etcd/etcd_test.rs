@@ -73,7 +73,10 @@ fn the_printed_settings_keep_every_protection_that_the_release_has() {
     let revoking = with("3.6.0", "client-transport-security: {trusted-ca-file: /ca, crl-file: /crl}");
     assert!(!revoking.is_file && revoking.lines.contains(&"--client-crl-file=/crl".to_owned()), "{revoking:?}");
     assert!(described("3.5.16", "--client-cert-allowed-cn=a", "", 0).is_file);
-    assert_eq!(described("3.4.23", "--client-cert-allowed-cn=a", "", 0).left_out, ["client-cert-allowed-cn (A PROTECTION)"]);
+    assert_eq!(
+        described("3.4.23", "--client-cert-allowed-cn=a", "", 0).left_out,
+        ["client-cert-allowed-cn (A PROTECTION)"]
+    );
     assert!(described("3.5.0", "--cors=https://a", "", 0).lines.iter().any(|it| it.contains("https://a:443")));
     assert_eq!(described("3.4.23", "--client-cert-allowed-cn=a", "", 0).left_out, ["client-cert-allowed-cn"]);
 }

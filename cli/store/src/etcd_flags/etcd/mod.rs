@@ -114,7 +114,9 @@ impl Launch {
         let lacking = lacking.into_iter().filter(|flag| flag.effect == Effect::Full);
         let mut described = EtcdSettings::default();
         (described.release, described.is_file, described.lines) = (release.to_string(), is_file, lines);
-        described.left_out = lacking.map(|flag| format!("{}{}", flag.name, if is_protective(flag) { " (A PROTECTION)" } else { "" })).collect();
+        described.left_out = lacking
+            .map(|flag| format!("{}{}", flag.name, if is_protective(flag) { " (A PROTECTION)" } else { "" }))
+            .collect();
         let exits = reading.exits.iter().map(|reason| format!("etcd would exit, because {reason}"));
         described.differences = exits.chain(differences.into_values()).collect();
         described

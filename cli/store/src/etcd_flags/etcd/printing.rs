@@ -19,7 +19,10 @@ pub(super) struct Printed {
 pub(super) fn as_flags(release: Release, settings: &[(&'static Flag, String)]) -> Printed {
     let (mut lines, mut lacking) = (Vec::new(), Vec::new());
     for (flag, text) in settings {
-        match release.flag_name(flag).filter(|_| release.understands(flag, text) && release.objection(flag, text).is_none()) {
+        match release
+            .flag_name(flag)
+            .filter(|_| release.understands(flag, text) && release.objection(flag, text).is_none())
+        {
             Some(name) => lines.push(format!("--{name}={}", quoted(&plain(flag, text)))),
             None => lacking.push(*flag),
         }

@@ -27,7 +27,9 @@ pub(super) async fn enable(client: &Client, password: &str, existing: ExistingRo
         match client.user_add(ROOT, Some(password)).await {
             Err(error) if exists(&error) && existing == ExistingRoot::Kept => {}
             Err(error) if exists(&error) => {
-                tracing::warn!("auth is off although auth.enabled is set; turning it on, with the Secret's password for root");
+                tracing::warn!(
+                    "auth is off although auth.enabled is set; turning it on, with the Secret's password for root"
+                );
                 client.user_change_password(ROOT, password).await?;
             }
             added => added.map(drop)?,

@@ -52,7 +52,9 @@ impl Ends {
     /// The timeline that ends highest among the own one and those that have continued it.
     fn newest(&self) -> Option<&End> {
         let (mut family, mut rest) = (vec![self.own.as_ref()?], Vec::from_iter(&self.others));
-        while let Some(at) = rest.iter().position(|it| family.iter().any(|known| it.parent.as_ref() == Some(&known.timeline))) {
+        while let Some(at) =
+            rest.iter().position(|it| family.iter().any(|known| it.parent.as_ref() == Some(&known.timeline)))
+        {
             family.push(rest.swap_remove(at));
         }
         family.into_iter().rev().max_by_key(|it| it.revision)
@@ -70,7 +72,9 @@ impl Ends {
                  roles or leases. To keep those, restore that timeline instead; see {page}",
                 archived - entries
             ),
-            Some(End { timeline, revision: last, .. }) => format!("the archive is not newer: {timeline} ends at revision {last}"),
+            Some(End { timeline, revision: last, .. }) => {
+                format!("the archive is not newer: {timeline} ends at revision {last}")
+            }
             None => format!(
                 "not compared with an archive. If this cluster has one, run `{} snapshot ls ARCHIVE`; if its timeline ends \
                  above revision {revision}, restore that instead; see {page}",
@@ -86,13 +90,15 @@ mod tests {
 
     fn end(timeline: &str, parent: Option<&str>, revision: i64, entries: u64) -> End {
         let mut end = End::default();
-        (end.timeline, end.parent, end.revision, end.entries) = (timeline.to_owned(), parent.map(str::to_owned), revision, entries);
+        (end.timeline, end.parent, end.revision, end.entries) =
+            (timeline.to_owned(), parent.map(str::to_owned), revision, entries);
         end
     }
 
     #[test]
     fn further_entries_and_a_successor_are_newer_and_a_neighbour_is_not() {
-        let compare = |entries, others| Ends { revision: 0, own: Some(end("own", None, 5, 20)), others }.compare(5, entries, "");
+        let compare =
+            |entries, others| Ends { revision: 0, own: Some(end("own", None, 5, 20)), others }.compare(5, entries, "");
         assert!(compare(20, vec![end("neighbour", None, 9, 90)]).starts_with("the archive is not newer: own "));
         assert!(compare(16, Vec::new()).contains("own has no newer keys, but 4 more log entries"));
         let successors = vec![end("third", Some("second"), 7, 30), end("second", Some("own"), 5, 25)];

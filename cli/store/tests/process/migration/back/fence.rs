@@ -98,7 +98,8 @@ async fn a_cluster_that_may_have_an_older_member_is_not_fenced() {
         member.logged(crate::node::READY).await;
     }
     let client = members[0].1.with_credentials(etcd::Credentials::new("root", "secret"));
-    let args = format!("--endpoints={} --user=root:secret --yes --with-printed-settings", client.endpoints().next().unwrap());
+    let args =
+        format!("--endpoints={} --user=root:secret --yes --with-printed-settings", client.endpoints().next().unwrap());
     assert_fails(back(&Server::alone(), &args).await, "needs cluster version 8");
     client.put(kv::put("/k", "")).await.unwrap();
 }
