@@ -65,5 +65,5 @@ fn each_guarantee_that_an_external_store_holds_can_fail() {
 
 #[test]
 fn each_guarantee_that_an_external_cluster_holds_can_fail() {
-    test("../../mutation/kubeconfig.jsonl.gz", plane::places, check_plane);
+    test("../check/fixtures/external.jsonl.gz", plane::places, check_plane);
 }
