@@ -16,6 +16,7 @@ use super::catalog::{TIMELINE_PREFIX, Timeline};
 use super::envelope::{AGE_MAGIC, is_post_quantum};
 use super::ledger::Ledger;
 use super::record::{Published, Record};
+use super::segment::SegmentFile;
 use super::task::{Member, POLL, detached};
 
 const KEY_FILE_EVERY: Duration = Duration::from_secs(10);
@@ -27,7 +28,7 @@ const RETRY_EVERY: Duration = Duration::from_secs(10);
 
 /// The other timelines whose records are read.
 const OTHERS_MAX: usize = 256;
-/// The largest file that is read of a timeline without a record.
+/// The largest backup that is read of a timeline without a record.
 const SAMPLE_BYTES_MAX: u64 = 64 << 20;
 
 /// Never returns.
@@ -118,12 +119,14 @@ fn encrypted_timeline(destination: &Destination, own: &str) -> io::Result<Option
     Ok(others.take(OTHERS_MAX).find(is_encrypted))
 }
 
-/// Reads the smallest of the newest backup and the changes after it.
+/// Reads the newest changes, or else the newest backup.
 fn has_encrypted_file(destination: &Destination, name: &str) -> io::Result<bool> {
     let timeline = Timeline::list_recent(destination, name.to_owned())?;
-    let files = timeline.segments.iter().filter(|it| !it.is_empty()).chain(timeline.backups.last());
-    let Some(smallest) = files.min_by_key(|it| it.bytes) else { return Ok(false) };
-    Ok(destination.get(&smallest.path(name), SAMPLE_BYTES_MAX)?.starts_with(AGE_MAGIC))
+    match (timeline.segments.iter().rfind(|it| !it.is_empty()), timeline.backups.last()) {
+        (Some(segment), _) => Ok(SegmentFile::fetch(destination, name, segment)?.is_encrypted()),
+        (None, Some(backup)) => Ok(destination.get(&backup.path(name), SAMPLE_BYTES_MAX)?.starts_with(AGE_MAGIC)),
+        (None, None) => Ok(false),
+    }
 }
 
 #[cfg(test)]

@@ -139,6 +139,10 @@ impl SegmentFile {
         Ok(SegmentFile { path, part: *part, header, is_packed: is_packed && !body.is_empty(), body })
     }
 
+    pub(super) fn is_encrypted(&self) -> bool {
+        self.is_packed && self.body.starts_with(envelope::AGE_MAGIC)
+    }
+
     pub(super) fn open(self, keys: &Keys) -> io::Result<Segment> {
         let SegmentFile { path, part, header, is_packed, mut body } = self;
         if is_packed {
