@@ -6,7 +6,7 @@
 use std::time::{Duration, SystemTime};
 
 use futures::future::{FutureExt, try_join};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Status;
 
 use super::peer::{PROMOTE_PATH, UPGRADE_PATH};
@@ -43,8 +43,9 @@ pub(super) async fn make(ctx: &Context, request: &Request) -> Result<u64, Status
     let me = node.status().member;
     let made = async {
         if *request != Request::Remove(me) {
+            let began = Instant::now();
             let step = decide(ctx, node, request).await?;
-            settle(ctx, node, &step).await;
+            settle(ctx, node, &step, began).await;
             return Ok(step.member);
         }
         let rejected = async {
@@ -109,12 +110,15 @@ async fn idle_roster(ctx: &Context) -> Roster {
 }
 
 /// Waits until raft has the step. Its commit may need a member that has not started, so that wait is short or none.
-async fn settle(ctx: &Context, node: &Handle, step: &Step) {
+async fn settle(ctx: &Context, node: &Handle, step: &Step, began: Instant) {
     node.wait_appended(step).await;
     let mut roster = ctx.members.watch_roster();
     let is_new = !roster.borrow().seats.contains_key(&step.member);
     if !(is_new && step.seat.as_ref().is_some_and(|seat| !seat.learner)) {
-        timeout(ctx.limits.election_timeout, roster.wait_for(|roster| !roster.awaits(step))).await.ok();
+        // Between far members, the change has by now used most of the client's time.
+        let election = ctx.limits.election_timeout;
+        let until = (Instant::now() + election).min(began + 4 * election);
+        timeout_at(until, roster.wait_for(|roster| !roster.awaits(step))).await.ok();
     }
 }
 
@@ -168,7 +172,7 @@ pub(super) async fn promote(ctx: &Context, learner: u64) -> Result<(), Status> {
                 }
             };
             match promoted {
-                Ok(()) if ctx.members.get(learner).is_some_and(|member| !member.is_learner) => return Ok(()),
+                Ok(()) if ctx.members.list().iter().any(|it| it.id == learner && !it.is_learner) => return Ok(()),
                 // So that the response lists it as a voter.
                 Ok(()) => return Ok(ctx.consensus.read_barrier().await?),
                 Err(status) if status.message() == NOT_LEADER.text => sleep(POLL).await,
