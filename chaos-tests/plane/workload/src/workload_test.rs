@@ -105,7 +105,9 @@ async fn an_informer_that_is_behind_is_unmet() {
         cluster.freeze::<ConfigMap>(true);
     };
     let ((_, unmet), ()) = tokio::join!(run(&cluster, &workloads, 1), freeze);
-    assert_eq!(unmet, ["informer-1: its cache differs from a list"]);
+    let difference =
+        "has revision 40 of UID uid-40 for shared-0, but a list at revision 74 has revision 61 of UID uid-40";
+    assert_eq!(unmet, [format!("informer-1: its cache {difference}")]);
 }
 
 #[tokio::test(start_paused = true)]

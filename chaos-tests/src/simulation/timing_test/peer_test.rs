@@ -85,7 +85,8 @@ impl Cluster {
         self.hang_a_follower_between_mixed_entries();
         let (old, new) = (self.leader, self.followers[1]);
         let id = self.id(new);
-        self.call(old, |client| async move { client.move_leader(id).await });
+        // A leader whose core stands still does not learn of its successor, and responds with a timeout.
+        self.call(old, |client| async move { Ok(client.move_leader(id).await.is_ok()) });
         (old, new)
     }
 }
@@ -94,7 +95,8 @@ impl Cluster {
 fn majority_serves_after_a_hand_over_although_a_follower_has_stopped_reading() {
     holds_unless(BUG, short_log, |cluster| {
         let (_, new) = cluster.move_leader_past_a_hung_follower();
-        cluster.longest_pause(new, ELECTION_TIMEOUT) <= ELECTION + STEADY_PAUSE_MAX
+        let has_moved = cluster.status(new).leader == cluster.id(new);
+        has_moved && cluster.longest_pause(new, ELECTION_TIMEOUT) <= ELECTION + STEADY_PAUSE_MAX
     });
 }
 

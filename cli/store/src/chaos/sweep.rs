@@ -26,7 +26,7 @@ Exit status:
 #[non_exhaustive]
 pub struct Args {
     /// What to raise: `store` for all of round-trip, follower-sync, leader-sync, all-syncs and leader-pause, or some of these.
-    #[arg(default_value = "store", value_name = "CONDITION")]
+    #[arg(index = 1, default_value = "store", value_name = "CONDITION")]
     conditions: Vec<String>,
     /// A target, as for `run`. Repeat it to compare up to eight, which run one after the other.
     #[arg(long = "target", default_value = OURS, value_name = "TARGET")]
@@ -35,7 +35,7 @@ pub struct Args {
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
     /// Time-outs and limits for every target, such as --election-timeout=2000.
-    #[arg(last = true, value_name = "FLAG")]
+    #[arg(index = 2, last = true, value_name = "FLAG")]
     flags: Vec<String>,
 }
 

@@ -25,7 +25,7 @@ fn described(release: &str, words: &str, file: &str, database_bytes: u64) -> Etc
 #[test]
 fn each_way_in_which_etcd_would_differ_is_named() {
     let crl = "client-transport-security: {trusted-ca-file: /ca, crl-file: /crl}";
-    let names = "peer-transport-security: {allowed-cn: [a, b]}";
+    let names = "peer-transport-security: {trusted-ca-file: /ca, allowed-cn: [a, b]}";
     for (release, words, file, expected) in [
         ("3.4.23", "--name=a ETCD_DATA_DIR=/d ETCD_BACKUP_DIR=/b --quota-backend-bytes=0x10000000", "", None),
         ("3.5.0", "--config-file=f ETCD_NAME=other ETCD_INITIAL_CLUSTER_TOKEN=t", "name: a\nbackup-dir: /b", None),
@@ -34,7 +34,7 @@ fn each_way_in_which_etcd_would_differ_is_named() {
         ("3.7.1", "--config-file=f", crl, Some("client-crl-file: etcd has none")),
         ("3.5.14", "--config-file=f", names, Some("peer-cert-allowed-cn")),
         ("3.5.15", "--config-file=f", names, None),
-        ("3.4.45", "--peer-cert-allowed-cn=a,b", "", Some("peer-cert-allowed-cn")),
+        ("3.4.45", "--peer-trusted-ca-file=/ca --peer-cert-allowed-cn=a,b", "", Some("peer-cert-allowed-cn")),
         ("3.4.23", "ETCD_TLS_MIN_VERSION=TLS1.3", "", Some("tls-min-version")),
         ("3.5.0", "--quota-backend-bytes=8GiB", "", Some("8GiB is not a plain number")),
         ("3.5.0", "--config-file=f --election-timeout=2s", "election-timeout: 2000", Some("2s is not a plain number")),
@@ -72,13 +72,10 @@ fn the_printed_settings_keep_every_protection_that_the_release_has() {
     assert_eq!(plain.left_out, ["backup-dir"]);
     let revoking = with("3.6.0", "client-transport-security: {trusted-ca-file: /ca, crl-file: /crl}");
     assert!(!revoking.is_file && revoking.lines.contains(&"--client-crl-file=/crl".to_owned()), "{revoking:?}");
-    assert!(described("3.5.16", "--client-cert-allowed-cn=a", "", 0).is_file);
-    assert_eq!(
-        described("3.4.23", "--client-cert-allowed-cn=a", "", 0).left_out,
-        ["client-cert-allowed-cn (A PROTECTION)"]
-    );
+    let names = "--trusted-ca-file=/ca --client-cert-allowed-cn=a";
+    assert!(described("3.5.16", names, "", 0).is_file);
+    assert_eq!(described("3.4.23", names, "", 0).left_out, ["client-cert-allowed-cn (A PROTECTION)"]);
     assert!(described("3.5.0", "--cors=https://a", "", 0).lines.iter().any(|it| it.contains("https://a:443")));
-    assert_eq!(described("3.4.23", "--client-cert-allowed-cn=a", "", 0).left_out, ["client-cert-allowed-cn"]);
 }
 
 /// Values that Fairlead takes for `flag`: as a flag, and in the file.

@@ -220,9 +220,10 @@ mod tests {
             let result = checked(&GUARANTEE, |h| {
                 h.history.header.scenario = EXTERNAL.into();
                 for second in 1..=60 {
+                    let id = h.request("user", Verb::List, &map("").key, |_| {});
                     match second % failing_every {
-                        0 => list(h, 0, 500, Side::Both),
-                        _ => serve(h, Version::Latest),
+                        0 => h.respond(id, 500, |_| {}),
+                        _ => h.respond(id, 200, |it| it.list = Some(Default::default())),
                     }
                     h.list(Version::Latest, 1, &[]);
                     h.wait(1_000);
