@@ -1,4 +1,5 @@
-//! Each guarantee that a run on an external store or cluster calls held is violated by some change of that run's records.
+//! Each guarantee that a run on an external store or cluster calls held is violated by some change of one of that run's records,
+//! except those that are listed here. They need several changed records or a long delay, and their checkers' own tests break them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +11,16 @@ use serde_json::Value;
 
 use super::mutants::{self, Mutant, Place};
 use super::{parse, plane, store, unpack};
+
+const STORE_NEEDS_MORE: &[&str] = &["completion", "future start", "liveness", "unknown once"];
+const PLANE_NEEDS_MORE: &[&str] = &[
+    "expiry-is-true",
+    "handover-time",
+    "informer-converges",
+    "no-relist-storm",
+    "requests-succeed",
+    "workload-assertions",
+];
 
 /// The guarantees that a history holds, and those that it violates. `None` if it cannot be read.
 type Check = fn(&str) -> Option<[BTreeSet<&'static str>; 2]>;
@@ -41,10 +52,11 @@ fn changed(text: &str, edits: &BTreeMap<usize, Vec<Value>>) -> String {
     changed
 }
 
-fn test(path: &str, places: fn(&[Value]) -> Vec<Place>, check: Check) {
+fn test(path: &str, places: fn(&[Value]) -> Vec<Place>, check: Check, needs_more: &[&str]) {
     let text = unpack(path);
     let (records, [mut unbroken, violated]) = (parse(&text).1, check(&text).unwrap());
     assert!(violated.is_empty() && unbroken.len() > 15, "{unbroken:?} {violated:?}");
+    needs_more.iter().for_each(|name| assert!(unbroken.remove(name), "{name} is not held"));
     let places = places(&records);
     for Mutant { label, edits } in (1..=3).flat_map(|seed| mutants::generate(&records, &places, seed, 1)) {
         let Some([_, violated]) = check(&changed(&text, &edits)) else { continue };
@@ -59,11 +71,11 @@ fn test(path: &str, places: fn(&[Value]) -> Vec<Place>, check: Check) {
 }
 
 #[test]
-fn each_guarantee_that_an_external_store_holds_can_fail() {
-    test("../../mutation/endpoints.jsonl.gz", store::places, check_store);
+fn one_changed_record_breaks_what_an_external_store_holds() {
+    test("../../mutation/endpoints.jsonl.gz", store::places, check_store, STORE_NEEDS_MORE);
 }
 
 #[test]
-fn each_guarantee_that_an_external_cluster_holds_can_fail() {
-    test("../check/fixtures/external.jsonl.gz", plane::places, check_plane);
+fn one_changed_record_breaks_what_an_external_cluster_holds() {
+    test("../check/fixtures/external.jsonl.gz", plane::places, check_plane, PLANE_NEEDS_MORE);
 }

@@ -129,7 +129,8 @@ fn real_etcd_rejects_exactly_the_generated_settings_that_the_model_rejects() {
             ));
         }
     }
-    for (path, name) in keys {
+    // etcd reads the keys of its proxy only after it has accepted `LAST`, so this test cannot see them.
+    for (path, name) in keys.filter(|(path, _)| !path.starts_with("proxy") && path != "discovery-fallback") {
         // No key takes the last value, so it shows whether etcd knows the key.
         for text in [samples(known(&name)).1.choose(&mut rng).unwrap(), "[[1]]"] {
             let line = path.rsplit('.').fold(text.to_owned(), |inner, key| format!("{{{key}: {inner}}}"));

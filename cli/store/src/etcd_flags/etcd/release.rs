@@ -112,7 +112,7 @@ impl Release {
             ("discovery-config", _) | (_, "skip-client-san-verification") => FROM_3_6,
             (_, "client-cert-file" | "client-key-file") => FROM_3_5,
             (_, "allowed-cn" | "allowed-hostname") => LISTS_OF_NAMES,
-            (_, "crl-file") => NEVER,
+            ("test", _) | (_, "crl-file") => NEVER,
             _ => ALWAYS,
         })
     }
