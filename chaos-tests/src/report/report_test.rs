@@ -92,7 +92,8 @@ fn page_and_junit_are_well_formed_and_hold_a_word_of_every_checker() {
         assert_eq!(table.matches("<tr><td>").count(), checkers);
         assert_eq!(tags.iter().filter(|tag| tag.starts_with("h1")).count(), 1);
         for (id, checker, promise) in crate::check::guarantees() {
-            assert!(table.contains(&format!("<strong>{id}</strong> {checker}")), "{id} {checker}");
+            let name = if id.to_string() == checker { "" } else { checker };
+            assert!(table.contains(&format!("<strong>{id}</strong> {name}</td>")), "{id} {checker}");
             assert!(table.contains(&markup::Escaped(promise).to_string()), "{promise}");
         }
     }
