@@ -32,6 +32,10 @@ type Describe = dyn Fn(&str, u64) -> Option<EtcdSettings> + Send + Sync;
 #[derive(Clone)]
 pub struct SettingsSource(pub(crate) Arc<Describe>);
 
+// `Options` holds one, and was released with both traits.
+impl std::panic::UnwindSafe for SettingsSource {}
+impl std::panic::RefUnwindSafe for SettingsSource {}
+
 impl SettingsSource {
     /// `describe` gets a release, and the most bytes that etcd's database will have. It may block, and returns `None` for a
     /// release that it does not know.

@@ -23,3 +23,9 @@ pub struct Options {
     /// The gateway, CORS, profiles and traces.
     pub http: http::Settings,
 }
+
+// Released programs may rely on these traits.
+const _: () = {
+    const fn is_unwind_safe<T: std::panic::UnwindSafe + std::panic::RefUnwindSafe>() {}
+    is_unwind_safe::<Options>();
+};
