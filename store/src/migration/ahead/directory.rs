@@ -6,12 +6,14 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::data_dir::is_present;
+use crate::data_dir::{disks, is_present};
 use crate::migration::Error;
 use crate::migration::source::about;
 
 const NAME: &str = "member.ahead";
 const LOCK: &str = "LOCK";
+const STATE: &str = "state";
+const COPY: &str = "db";
 /// While this file exists, the command must exit.
 const STOP: &str = "STOP";
 
@@ -57,6 +59,10 @@ impl Ahead {
     }
 
     fn try_lock(path: &Path) -> Result<Option<Ahead>, Error> {
+        // The holder of the lock deletes the directory, which must not empty another disk.
+        for path in [path.to_owned(), path.join(STATE), path.join(COPY)] {
+            disks::require_plain(&path).map_err(|error| Error::Invalid(error.to_string()))?;
+        }
         let file = File::options().append(true).create(true).open(path.join(LOCK)).map_err(failed(path))?;
         match file.try_lock() {
             Ok(()) => Ok(Some(Ahead { path: path.to_owned(), _lock: file })),
@@ -70,12 +76,12 @@ impl Ahead {
     }
 
     pub(super) fn state(&self) -> PathBuf {
-        self.path.join("state")
+        self.path.join(STATE)
     }
 
     /// The copy of etcd's database, until it is converted.
     pub(super) fn copy(&self) -> PathBuf {
-        self.path.join("db")
+        self.path.join(COPY)
     }
 
     /// Removes the state and the copy.

@@ -256,6 +256,33 @@ async fn a_mounted_wal_is_refused_while_etcd_runs_and_opens_after_an_earlier_imp
 }
 
 #[tokio::test]
+async fn a_disk_in_the_place_of_the_state_ahead_keeps_its_files() {
+    let Some(etcd) = in_own_namespace("a_disk_in_the_place_of_the_state_ahead_keeps_its_files") else { return };
+    for (path, is_mounted) in
+        [("data/member.ahead", true), ("data/member.ahead", false), ("data/member.ahead/state", true)]
+    {
+        let mut machine = Machine { server: Server::alone(), path, is_mounted, wal_dir: None };
+        machine.server.start(&etcd).await;
+        machine.server.client().put(kv::put("/k", "")).await.unwrap();
+        shell(&machine.server, "mkdir -p disk/state; echo mine > disk/state/CURRENT; echo mine > disk/notes").await;
+        machine.attach().await;
+        let files = tree(&machine.server.path("disk"));
+        let refusal = run(&machine.server, "import-ahead --data-dir=data").await.unwrap_err();
+        assert!(refusal.contains("unmount it, or remove the link"), "{refusal}");
+        machine.server.stop(Signal::KILL).await;
+
+        // The import does without it, and so does every later start.
+        for _ in 0..2 {
+            machine.server.start(&fairlead()).await;
+            assert_eq!(machine.server.client().range(kv::key("/k")).await.unwrap().count, 1);
+            machine.server.stop(Signal::KILL).await;
+        }
+        assert_eq!(tree(&machine.server.path("disk")), files, "{path}");
+        machine.detach().await;
+    }
+}
+
+#[tokio::test]
 async fn a_repair_refuses_a_linked_log_before_it_changes_the_members() {
     let mut servers = Server::cluster(3);
     start_all(&mut servers, &fairlead()).await;
