@@ -1,5 +1,5 @@
 //! Each guarantee that a run on an external store or cluster calls held is violated by some change of one of that run's records,
-//! except those that are listed here. They need several changed records or a long delay, and their checkers' own tests break them.
+//! or by a scripted fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,17 +10,8 @@ use fairlead_plane_history::Recording;
 use serde_json::Value;
 
 use super::mutants::{self, Mutant, Place};
+use super::scripted::{self, Scripted};
 use super::{parse, plane, store, unpack};
-
-const STORE_NEEDS_MORE: &[&str] = &["completion", "future start", "liveness", "unknown once"];
-const PLANE_NEEDS_MORE: &[&str] = &[
-    "expiry-is-true",
-    "handover-time",
-    "informer-converges",
-    "no-relist-storm",
-    "requests-succeed",
-    "workload-assertions",
-];
 
 /// The guarantees that a history holds, and those that it violates. `None` if it cannot be read.
 type Check = fn(&str) -> Option<[BTreeSet<&'static str>; 2]>;
@@ -52,11 +43,18 @@ fn changed(text: &str, edits: &BTreeMap<usize, Vec<Value>>) -> String {
     changed
 }
 
-fn test(path: &str, places: fn(&[Value]) -> Vec<Place>, check: Check, needs_more: &[&str]) {
+fn test(path: &str, places: fn(&[Value]) -> Vec<Place>, check: Check, scripted: &[Scripted]) {
     let text = unpack(path);
     let (records, [mut unbroken, violated]) = (parse(&text).1, check(&text).unwrap());
     assert!(violated.is_empty() && unbroken.len() > 15, "{unbroken:?} {violated:?}");
-    needs_more.iter().for_each(|name| assert!(unbroken.remove(name), "{name} is not held"));
+    for (expected, fault) in scripted {
+        let mut faulty = records.clone();
+        fault(&mut faulty);
+        let lines = Vec::from_iter(faulty.iter().map(Value::to_string)).join("\n");
+        let [_, violated] = check(&format!("{}\n{lines}\n", text.lines().next().unwrap())).unwrap();
+        assert_eq!(Vec::from_iter(violated), *expected);
+        unbroken.retain(|name| !expected.contains(name));
+    }
     let places = places(&records);
     for Mutant { label, edits } in (1..=3).flat_map(|seed| mutants::generate(&records, &places, seed, 1)) {
         let Some([_, violated]) = check(&changed(&text, &edits)) else { continue };
@@ -72,10 +70,10 @@ fn test(path: &str, places: fn(&[Value]) -> Vec<Place>, check: Check, needs_more
 
 #[test]
 fn one_changed_record_breaks_what_an_external_store_holds() {
-    test("../../mutation/endpoints.jsonl.gz", store::places, check_store, STORE_NEEDS_MORE);
+    test("../../mutation/endpoints.jsonl.gz", store::places, check_store, scripted::STORE);
 }
 
 #[test]
 fn one_changed_record_breaks_what_an_external_cluster_holds() {
-    test("../check/fixtures/external.jsonl.gz", plane::places, check_plane, PLANE_NEEDS_MORE);
+    test("../check/fixtures/external.jsonl.gz", plane::places, check_plane, scripted::PLANE);
 }

@@ -9,6 +9,7 @@ mod external;
 mod mutants;
 mod plane;
 mod plane_model;
+mod scripted;
 mod store;
 mod store_model;
 
