@@ -75,7 +75,7 @@ impl StoreSubject {
             false if fault == Spec::Pause => vec![(0, level, on, fault)],
             false => vec![(0, STEADY_MS.max(4 * election_ms), on, fault)],
         };
-        let crowds = [Kind::Register, Kind::Txn, Kind::Watch].map(|kind| crowd(kind, 3, 50));
+        let crowds = [Kind::Register, Kind::Txn, Kind::Watch].map(|kind| crowd(kind, 3, 150));
         let setting = Setting { seed: 1, ours: self.candidate.is_ours() };
         let mut plan =
             plan(&format!("{SCENARIO_PREFIX}{}", point.file_name()), &setting, crowds.into(), schedule(rows));
@@ -153,7 +153,9 @@ impl Script {
         for name in ground.names() {
             ground.set_election_ms(&name, self.election_ms);
             if name != leader {
-                ground.restart(&name).await?;
+                // After SIGTERM, etcd would wait 7 s for its watchers.
+                ground.kill(&name).await?;
+                ground.start(&name).await?;
             }
         }
         sleep(SETTLE).await;
