@@ -38,6 +38,9 @@ fn scenarios_of_the_control_plane_are_listed_and_say_what_they_lack() {
     assert_status(&["run", "election", "--seeds", "0"], 2, "--seeds");
     assert_status(&["run", "plane", "--for", "1m", "--seeds", "2"], 2, "--seeds");
     assert_status(&["run", "election", "--for", "1m"], 2, "--for");
+    assert_status(&["sweep", "--help"], 0, "haproxy-sync");
+    assert_status(&["sweep", "plane", "round-trip"], 2, "separate sweeps");
+    assert_status(&["sweep", "plane", "--", "--etcd-servers=x"], 2, "only time-outs and limits");
     assert_status(&["run", "listwatch", "--target", "kubernetes=no-such-directory"], 4, "kube-apiserver");
     assert_status(&["run", "P-1", "--target", "apiserver=/bin/false"], 4, "cannot be the apiserver");
     let folder = tempfile::tempdir().unwrap();

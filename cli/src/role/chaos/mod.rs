@@ -30,7 +30,7 @@ enum Command {
     #[command(after_help = STATUSES)]
     Run(Box<run::Args>),
     /// Raise a delay step by step, and report the first level at which each harm appears, for several targets.
-    #[command(after_help = store::sweep::STATUSES, mut_arg("conditions", |arg| arg.help(sweep::CONDITIONS_HELP)))]
+    #[command(after_help = store::sweep::STATUSES, mut_args(sweep::with_plane_help))]
     Sweep(store::sweep::Args),
     /// Check a recorded history.
     Check(store::check::Args),
