@@ -1,7 +1,7 @@
 //! Bisects a condition's ladder for one harm, over the trials so far.
 //!
-//! A harm counts at a level only if two trials show it. So no point gets a third trial, and a later trial never changes a step
-//! that the search has taken.
+//! A harm counts at a level if two of at most three trials show it. Every trial counts for every harm, so one that comes and
+//! goes is also found below a level that the bisection has taken for harmless.
 
 use super::journal::Trial;
 use super::{Condition, Harm, Point};
@@ -27,18 +27,20 @@ pub(super) fn search(condition: Condition, harm: Harm, trials: &[Trial]) -> Sear
         };
     }
     let ladder = condition.ladder();
+    let point = |step: usize| Point { condition, level: ladder[step], kills: harm == Harm::NoLeader };
     let (mut low, mut high, mut found) = (0, ladder.len(), Search::Never);
-    while low < high {
-        let middle = low.midpoint(high);
-        let point = Point { condition, level: ladder[middle], kills: harm == Harm::NoLeader };
-        let tried: Vec<&Trial> = trials.iter().filter(|it| it.point == point).collect();
-        if tried.iter().any(|it| !it.observed.harms.contains(&harm)) {
-            low = middle + 1;
-        } else if tried.len() < REPEATS {
-            return Search::Try(point);
-        } else {
-            (high, found) = (middle, Search::First(tried[0]));
+    for step in 0..ladder.len() {
+        let tried = trials.iter().filter(|it| it.point == point(step));
+        let (with, without): (Vec<_>, Vec<_>) = tried.partition(|it| it.observed.harms.contains(&harm));
+        match (with.len(), without.len()) {
+            (0, 0) => {}
+            (REPEATS.., _) => {
+                (high, found) = (step, Search::First(with[0]));
+                break;
+            }
+            (0, _) | (_, REPEATS..) => low = step + 1,
+            _ => return Search::Try(point(step)),
         }
     }
-    found
+    if low < high { Search::Try(point(low.midpoint(high))) } else { found }
 }

@@ -67,10 +67,11 @@ impl StoreSubject {
             other => bail!("{other} is no condition of the store"),
         };
         let rows = match point.kills {
-            // The trial itself ends both.
+            // The trial itself ends both. The leader is frozen, as if its machine had died: a process that is killed closes its
+            // connections, and that starts an election by a shorter way.
             true => {
                 let (at_ms, for_ms) = (BEFORE_KILL_MS + level, 2 * u64::from(ELECTIONS_MAX) * election_ms);
-                vec![(0, at_ms + for_ms, on, fault), (at_ms, for_ms, Role::Leader, Spec::Kill)]
+                vec![(0, at_ms + for_ms, on, fault), (at_ms, for_ms, Role::Leader, Spec::Pause)]
             }
             false if fault == Spec::Pause => vec![(0, level, on, fault)],
             false => vec![(0, STEADY_MS.max(4 * election_ms), on, fault)],
@@ -182,7 +183,7 @@ impl Script {
     }
 
     async fn wait_for_leader(&self, ground: &Ground) {
-        while ground.cluster.members().iter().all(|it| it.state() != State::Stopped) {
+        while ground.cluster.members().iter().all(|it| it.state() != State::Paused) {
             sleep(LOOK_EVERY).await;
         }
         if timeout(Duration::from_millis(self.election_ms) * ELECTIONS_MAX, leader_applies(ground)).await.is_ok() {

@@ -81,8 +81,21 @@ async fn each_first_level_is_found_and_a_harm_that_does_not_repeat_is_not() {
         let (text, ..) = sweep(&subject, condition, tempfile::tempdir().unwrap().path()).await;
         let expected = format!("{} ({})", condition.level(level), condition.level(level + 10));
         assert_eq!([Harm::NoLeader, Harm::LeaseEnds].map(|it| row(&text, it)), [&expected, "none"], "{text}");
-        assert!(subject.tried.borrow().iter().filter(|it| it.kills).count() <= 8);
+        assert!(subject.tried.borrow().iter().filter(|it| it.kills).count() <= if is_flaky { 12 } else { 8 });
     }
+}
+
+#[test]
+fn a_harm_that_comes_and_goes_is_found_below_a_level_without_it() {
+    let point = |level| Point { condition: Condition::AllSyncs, level, kills: false };
+    let trial = |level, is_harmed: bool| {
+        let harms = Vec::from_iter(is_harmed.then_some(Harm::LeaseEnds));
+        Trial { point: point(level), observed: Observed { harms, ..Observed::default() } }
+    };
+    let mut trials = vec![trial(1_500, false), trial(7_000, false), trial(2_200, true), trial(2_200, false)];
+    assert_eq!(search::search(Condition::AllSyncs, Harm::LeaseEnds, &trials), Search::Try(point(2_200)));
+    trials.push(trial(2_200, true));
+    assert_eq!(search::search(Condition::AllSyncs, Harm::LeaseEnds, &trials), Search::First(&trials[2]));
 }
 
 #[tokio::test]
