@@ -53,6 +53,11 @@ impl Timing {
     pub(crate) fn sync_deadline(&self) -> Duration {
         3 * self.election
     }
+
+    /// The same for a disk that may be slower than the flags allow for. A majority with such a disk still has to serve.
+    pub(crate) fn slow_sync_deadline(&self) -> Duration {
+        4 * self.sync_deadline()
+    }
 }
 
 fn millis(duration: Duration) -> u64 {

@@ -57,6 +57,23 @@ async fn a_follower_reads_and_renews_when_near_members_become_far() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_round_trip_that_suddenly_outlasts_the_leaders_lease_delays_writes_only_by_itself() {
+    simulated::this_thread(5);
+    let mut cluster = Cluster::new(3);
+    let leader = cluster.start(0..3).await;
+    sleep(5_000 * MS).await;
+    let term = cluster.status(leader).await.unwrap().raft_term;
+
+    cluster.links().delay = 501 * MS;
+    for _ in 0..6 {
+        let began = Instant::now();
+        cluster.put(leader, "k", "v").await.unwrap();
+        assert!(began.elapsed() < 1_500 * MS, "{:?}", began.elapsed());
+    }
+    assert_eq!(cluster.status(leader).await.unwrap().raft_term, term);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lost_leader_is_replaced_in_one_election() {
     let (cluster, mut leader) = start_far(3, 2).await;
     for round in 0..6 {

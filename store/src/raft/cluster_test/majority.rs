@@ -284,6 +284,17 @@ async fn equally_slow_disks_depose_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_lost_leader_is_replaced_although_a_sync_outlasts_three_election_timeouts() {
+    let mut cluster = Cluster::simulated(3);
+    cluster.start(0..3).await;
+    let (leader, _) = cluster.leader(0..3).await;
+    crate::simulated::set_sync_delay(3_300 * MS);
+    cluster.cut_off(&[leader]);
+    let (next, _) = cluster.leader((0..3).filter(|member| *member != leader)).await;
+    cluster.until("a write", async || cluster.put(next, "k", "v").await.ok()).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_copy_from_before_the_cluster_grew_ends_and_the_others_go_on() {
     for knows_a_learner in [false, true] {
         let mut cluster = Cluster::simulated(1);

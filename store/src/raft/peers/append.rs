@@ -1,7 +1,8 @@
 //! Pipelined appends: one bidirectional stream a peer, many requests outstanding, replies in order.
 //!
 //! openraft waits for ever on a stream that hangs while heartbeats pass, so each outstanding reply has a deadline here, and
-//! a late one ends the stream: openraft then probes afresh. An idle stream has none.
+//! a late one ends the stream: openraft then probes afresh. An idle stream has none. A reply that the commit waits for gets
+//! longer, because a new stream would only wait for the same slow disk.
 //!
 //! openraft's request stream holds the lock of its log reader while it reads from the files, and the core waits for that lock
 //! before a purge. So the session's own task polls the stream, and finishes each read whether or not the peer takes anything.
@@ -30,32 +31,41 @@ use crate::raft::base::timing::Timing;
 use crate::raft::base::types::{AppendError, AppendRequest, AppendResult, LogId, TypeConfig, term_of};
 use crate::raft::base::wire;
 use crate::raft::storage::catch_up::CatchUp;
+use crate::raft::storage::observed::Observed;
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 
 /// A large request gets the time that it takes at this rate on top of the deadline.
 const BYTES_PER_SECOND_MIN: f64 = (64 << 10) as f64;
 
-/// When the deadline of each request without a reply begins, and its time on the wire, oldest first. openraft bounds how many there are.
+/// A request without a reply.
+struct Sent {
+    deadline_begins: Instant,
+    on_wire: Duration,
+    last_entry: Option<LogId>,
+}
+
+/// The requests without a reply, oldest first. openraft bounds how many there are.
 #[derive(Default)]
 struct Outstanding {
-    sent: Mutex<VecDeque<(Instant, Duration)>>,
+    sent: Mutex<VecDeque<Sent>>,
     /// The last entry that was sent, for [`Bug::AppendAssumed`] alone.
     assumed: Mutex<Option<LogId>>,
 }
 
 impl Outstanding {
-    fn push(&self, bytes: usize) {
+    fn push(&self, bytes: usize, last_entry: Option<LogId>) {
         let mut sent = self.sent.lock().expect("no holder panics");
-        sent.push_back((Instant::now(), Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND_MIN)));
+        let on_wire = Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND_MIN);
+        sent.push_back(Sent { deadline_begins: Instant::now(), on_wire, last_entry });
     }
 
     fn pop(&self) {
         let mut sent = self.sent.lock().expect("no holder panics");
         sent.pop_front();
         // It had to wait for the one before it.
-        if let Some((begins, _)) = sent.front_mut() {
-            *begins = Instant::now();
+        if let Some(next) = sent.front_mut() {
+            next.deadline_begins = Instant::now();
         }
     }
 
@@ -79,14 +89,18 @@ impl Outstanding {
         Ok(Box::pin(stream::iter([Ok(last)])))
     }
 
-    /// Resolves when the oldest request is `deadline` late. Only the task that pushes may poll this, after its pushes.
-    async fn overdue(&self, deadline: Duration) {
+    /// Resolves when the oldest request is late. Only the task that pushes may poll this, after its pushes.
+    async fn overdue(&self, timing: Timing, observed: &Observed) {
         let oldest = poll_fn(|_| self.oldest().map_or(Poll::Pending, Poll::Ready)).await;
-        tokio::time::sleep_until(oldest + deadline).await;
+        tokio::time::sleep_until(oldest + timing.sync_deadline()).await;
+        let last_entry = self.sent.lock().expect("no holder panics").front().and_then(|it| it.last_entry);
+        if last_entry > observed.position().committed {
+            tokio::time::sleep_until(oldest + timing.slow_sync_deadline()).await;
+        }
     }
 
     fn oldest(&self) -> Option<Instant> {
-        self.sent.lock().expect("no holder panics").front().map(|(begins, on_wire)| *begins + *on_wire)
+        self.sent.lock().expect("no holder panics").front().map(|it| it.deadline_begins + it.on_wire)
     }
 }
 
@@ -95,6 +109,7 @@ pub(super) struct Follower {
     pub(super) id: u64,
     pub(super) contact: Arc<Contact>,
     pub(super) catch_up: Arc<CatchUp>,
+    pub(super) observed: Arc<Observed>,
 }
 
 impl Follower {
@@ -117,7 +132,7 @@ impl Follower {
 pub(super) async fn pipelined<'s>(
     client: &'s mut RaftClient<Greeted>,
     input: impl Stream<Item = AppendRequest> + Send + Unpin + 'static,
-    timing: Timing,
+    (timing, open_within): (Timing, Duration),
     follower: Follower,
 ) -> RpcResult<BoxStream<'s, RpcResult<AppendResult>>> {
     let outstanding = Arc::new(Outstanding::default());
@@ -129,7 +144,7 @@ pub(super) async fn pipelined<'s>(
     let frames = requests.map(move |request| {
         fail::fail_point!("raftBeforeLeaderSend");
         let body = wire::encode_append(&request);
-        sent.push(body.len());
+        sent.push(body.len(), request.last_log_id());
         sent.assume(&request);
         Frame { body }
     });
@@ -137,7 +152,7 @@ pub(super) async fn pipelined<'s>(
     let opened = tokio::select! {
         biased;
         never = &mut relay => match never {},
-        opened = tokio::time::timeout(timing.election, client.stream_append(frames)) => opened,
+        opened = tokio::time::timeout(open_within, client.stream_append(frames)) => opened,
     };
     let replies = match opened {
         Ok(Ok(response)) => response.into_inner(),
@@ -151,7 +166,7 @@ pub(super) async fn pipelined<'s>(
             biased;
             never = &mut relay => match never {},
             reply = next_reply(&mut replies, &outstanding) => reply?,
-            () = outstanding.overdue(timing.sync_deadline()) => {
+            () = outstanding.overdue(timing, &follower.observed) => {
                 Err(unreachable("timed out waiting for an append response"))
             }
         };
@@ -206,8 +221,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_large_append_extends_its_own_deadline_and_that_of_the_next() {
         let (outstanding, sent) = (Outstanding::default(), Instant::now());
-        outstanding.push(5 * (64 << 10));
-        outstanding.push(0);
+        outstanding.push(5 * (64 << 10), None);
+        outstanding.push(0, None);
         assert_eq!(outstanding.oldest(), Some(sent + Duration::from_secs(5)));
         tokio::time::advance(Duration::from_secs(4)).await;
         outstanding.pop();
@@ -229,8 +244,14 @@ mod tests {
         let peer = Peer { urls: vec![format!("http://{}", closed.expect("a free port"))] };
         let mut client = peers.client(2, &peer, false);
         let nothing = stream::pending::<AppendRequest>();
-        let follower = Follower { id: 2, contact: peers.contacts().to(2), catch_up: Arc::default() };
-        let called = pipelined(&mut client.raft, nothing, Timing::new(&crate::config::Config::default()), follower);
+        let follower = Follower {
+            id: 2,
+            contact: peers.contacts().to(2),
+            catch_up: Arc::default(),
+            observed: Arc::new(Observed::new(None)),
+        };
+        let timing = Timing::new(&crate::config::Config::default());
+        let called = pipelined(&mut client.raft, nothing, (timing, timing.election), follower);
         assert!(tokio::time::timeout(Duration::from_millis(300), called).await.is_err(), "it was called");
     }
 }

@@ -3,6 +3,9 @@
 //! openraft sends a heartbeat only after the last one has ended, so two round trips would have to fit in the leader's lease. Here
 //! a heartbeat ends within the interval, while its call goes on until its own deadline. A later heartbeat that has no response in
 //! time returns that one. openraft then overestimates its leader lease by a round trip and up to two intervals. Reads do not use it.
+//!
+//! A leader whose lease has ended is quiet for a while, and then sees no response. So the last heartbeat before that waits longer:
+//! if the link has only become slow, the first late response renews the lease before the followers campaign.
 
 use std::future::Future;
 use std::time::Duration;
@@ -32,12 +35,14 @@ pub(super) struct Heartbeats {
 
 impl Heartbeats {
     /// Starts `call` and returns its response, or after half of `interval` a recent response to an earlier call.
+    /// Without either, it waits for `interval`, or for `last_chance` if that is given.
     ///
     /// # Cancel safety
     /// The call goes on.
     pub(super) async fn send(
         &mut self,
         interval: Duration,
+        last_chance: Option<Duration>,
         call: impl Future<Output = Response> + Send + 'static,
     ) -> Response {
         self.sequence += 1;
@@ -62,7 +67,7 @@ impl Heartbeats {
                     _ => {}
                 },
                 () = sleep_until(began + interval / 2), if earlier.is_some() => break,
-                () = sleep_until(began + interval * 9 / 10) => break,
+                () = sleep_until(began + last_chance.unwrap_or(interval * 9 / 10)) => break,
             }
         }
         earlier.ok_or_else(|| unreachable("no response to a heartbeat"))
@@ -84,7 +89,8 @@ mod tests {
             sleep(round_trip).await;
             Ok(Ok(None))
         };
-        let response = timeout(INTERVAL, heartbeats.send(INTERVAL, call)).await.expect("the next one is not delayed");
+        let response =
+            timeout(INTERVAL, heartbeats.send(INTERVAL, None, call)).await.expect("the next one is not delayed");
         sleep_until(next).await;
         matches!(response, Ok(Ok(_)))
     }

@@ -115,7 +115,7 @@ impl Network {
     async fn request_vote(&mut self, request: &VoteRequest) -> RpcResult<VoteResponse> {
         let frame = self.campaign(request)?;
         let mut response =
-            pin!(call(self.timing.sync_deadline(), self.client.raft.vote(frame), wire::decode_vote_response));
+            pin!(call(self.timing.slow_sync_deadline(), self.client.raft.vote(frame), wire::decode_vote_response));
         // The next pre-vote would wait for the voter's disk too. Without one, the next term would begin before the response.
         if !self.timing.pre_vote {
             tokio::select! {
@@ -146,14 +146,17 @@ impl RaftNetworkV2<TypeConfig> for Network {
         }
         let (mut raft, deadline, (prev, last)) = (
             self.client.raft.clone(),
-            self.peers.with_distance(self.timing.election),
+            self.peers.with_distance(self.timing.sync_deadline()),
             (rpc.prev_log_id, rpc.last_log_id()),
         );
         let beat = async move {
             call(deadline, raft.append(frame), |body| wire::decode_append_response(body, prev, last)).await
         };
+        let (interval, lease) = (option.hard_ttl(), self.timing.lease());
+        let is_last = self.voting.since_quorum().is_some_and(|age| age < lease && age + 2 * interval >= lease);
         // The response may be that to an earlier heartbeat, of which openraft uses only that it is a success.
-        let answer = self.heartbeats.send(option.hard_ttl(), beat).await.map(|result| result.map(|_| last));
+        let answer =
+            self.heartbeats.send(interval, is_last.then_some(lease), beat).await.map(|result| result.map(|_| last));
         if let Ok(Err(AppendError::Conflict { log_id, .. })) = &answer {
             self.client.contact.report_if_forgotten(self.client.target, rpc.vote.leader_id.term, *log_id);
         }
@@ -178,8 +181,10 @@ impl RaftNetworkV2<TypeConfig> for Network {
             contact.appends();
         });
         let contact = Arc::clone(&self.client.contact);
-        let follower = append::Follower { id: self.client.target, contact, catch_up: Arc::clone(&self.catch_up) };
-        Box::pin(append::pipelined(&mut self.client.raft, input, self.timing, follower))
+        let (catch_up, observed) = (Arc::clone(&self.catch_up), Arc::clone(&self.observed));
+        let follower = append::Follower { id: self.client.target, contact, catch_up, observed };
+        let open_within = self.peers.with_distance(self.timing.election);
+        Box::pin(append::pipelined(&mut self.client.raft, input, (self.timing, open_within), follower))
     }
 
     async fn vote(&mut self, rpc: VoteRequest, _: RPCOption) -> RpcResult<VoteResponse> {

@@ -17,6 +17,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use openraft::Instant as _;
+use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::time::{Instant, sleep};
 
 use super::Replica;
@@ -96,6 +98,13 @@ impl Voting {
     /// Call before openraft runs.
     pub(crate) fn attach(&self, replica: &Arc<Replica>) {
         self.replica.get_or_init(|| Arc::downgrade(replica));
+    }
+
+    /// The age of the leader's lease: the time since it sent the last message that a quorum has acknowledged.
+    pub(crate) fn since_quorum(&self) -> Option<Duration> {
+        let metrics = self.replica.get()?.upgrade()?.raft.metrics();
+        let acknowledged = metrics.borrow_watched().last_quorum_acked?;
+        Some(acknowledged.elapsed())
     }
 
     fn last_log_id(&self) -> Option<LogId> {
