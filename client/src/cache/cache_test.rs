@@ -149,6 +149,30 @@ async fn an_internal_error_while_streaming_the_state_falls_back_to_a_list() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_user_who_may_list_but_not_watch_syncs_and_polls() {
+    let (server, mut tasks) = (Server::new([PODS]), JoinSet::new());
+    server.put(pod("a", 0));
+    server.refuse(Some(("GET watch=true", Status::forbidden(&PODS.group_resource(), "", "no verb watch"))));
+    let informer = informer(&server, 1, &mut tasks);
+    timeout(Duration::from_secs(1), informer.synced()).await.unwrap();
+    assert_eq!(informer.lister().len(), 1);
+    server.put(pod("b", 0));
+    sleep(Duration::from_secs(1_200)).await;
+    assert_eq!(informer.lister().len(), 2);
+    let lists = || server.requests("GET").iter().filter(|line| !line.contains("watch=true")).count();
+    assert!((10..45).contains(&lists()), "{} lists in 20 minutes", lists());
+
+    server.refuse(None);
+    sleep(Duration::from_secs(120)).await;
+    let before = lists();
+    server.put(pod("c", 0));
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(informer.lister().len(), 3, "it watches once it may");
+    sleep(Duration::from_secs(600)).await;
+    assert_eq!(lists(), before);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_streamed_state_without_an_end_is_listed_instead() {
     let (server, mut tasks) = (Server::new([PODS]), JoinSet::new());
     server.put(pod("a", 0));

@@ -150,7 +150,8 @@ impl Reflector {
         if matches!(gap, Gap::Backwards { .. }) {
             self.last.clear();
         }
-        if Instant::now() >= self.stable_at {
+        let is_polling = matches!(gap, Gap::Unreadable { source, .. } if source.is_forbidden());
+        if Instant::now() >= self.stable_at && !is_polling {
             self.backoff.succeeded();
         }
         let wait = self.backoff.failed();
@@ -185,6 +186,8 @@ impl Reflector {
                 Err(error) if is_not_offered(&error) => self.streams = false,
                 // kube-apiserver responds so if its etcd cannot report watch progress.
                 Err(error) if error.reason() == Some(Reason::InternalError) => {}
+                // The user may be allowed to list, but not to watch.
+                Err(error) if error.is_forbidden() => {}
                 Ok(None) => {
                     tracing::warn!(resource = %self.api.resource().name, "the initial events of the watch stalled; falling back to a list")
                 }

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::*;
 use crate::cache::Reflector;
 use crate::fake::Server;
-use crate::rest::{Resource, Selection};
+use crate::rest::{Error, Reporter, Resource, Selection};
 
 const LEASES: Resource = Resource::namespaced("coordination.k8s.io", "v1", "leases", "Lease");
 const WATCHED: [Resource; 3] = [
@@ -29,13 +29,18 @@ const AGGREGATED: [Resource; 4] = [
 
 /// Leads for two minutes, of which the server rejects matching requests for `seconds`. Returns when the leader resigned.
 async fn resigns_after(rejected: &str, status: Status, seconds: u64) -> Option<u64> {
+    resigns_watching(&[&WATCHED[..], &AGGREGATED].concat(), rejected, status, seconds).await
+}
+
+/// The same with one watch for each entry of `watched`.
+async fn resigns_watching(watched: &[Resource], rejected: &str, status: Status, seconds: u64) -> Option<u64> {
     let server = Server::new(WATCHED.into_iter().chain(AGGREGATED).chain([LEASES]));
     let (lease_duration, renew_deadline) = (Duration::from_secs(90), Duration::from_secs(60));
     let election = Election { lease_duration, renew_deadline, ..Election::new("test", "a") };
     let mut term = Elector::new(&server.client(1), election).acquire().await;
     let (link, mut informers) = (server.link(), JoinSet::new());
     let work = link.client(2).permitted(Arc::new(term.permit().clone()));
-    for resource in WATCHED.iter().chain(&AGGREGATED) {
+    for resource in watched {
         let mut reflector = Reflector::new(work.api(resource), Selection::default());
         informers.spawn(async move {
             loop {
@@ -68,12 +73,39 @@ async fn leader_resigns_only_if_most_watches_fail_while_its_lease_renews() {
         ("a short fault", "GET /api/v1/", not_ready(), 10),
         ("an outage of the store", "/api", not_ready(), 40),
         ("one resource", "GET /api/v1/pods", not_ready(), 100),
+        ("a narrow role", "GET /api/v1/", Status::forbidden(&LEASES.group_resource(), "", "no"), 100),
         ("a webhook", "GET /api/v1/", Status::internal("conversion webhook failed"), 100),
         ("aggregated APIs", "GET /apis/a.", Status::service_unavailable("no endpoints"), 100),
         ("overload", "GET /api/v1/", Status::too_many_requests("Too many requests", 1), 100),
     ] {
         assert_eq!(resigns_after(rejected, status, seconds).await, None, "{why}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_resource_never_makes_a_leader_resign_however_many_watches_it_has() {
+    let [pods, secrets, _] = WATCHED;
+    for watched in [vec![pods.clone()], vec![pods.clone(), pods.clone(), pods, secrets]] {
+        let status = Status::service_unavailable("no");
+        assert_eq!(resigns_watching(&watched, "GET /api/v1/pods", status, 100).await, None, "{}", watched.len());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn forbidden_watches_do_not_hide_that_the_others_fail() {
+    let server = Server::new([LEASES]);
+    let term = Elector::new(&server.client(1), Election::new("test", "a")).acquire().await;
+    let work = server.client(2).permitted(Arc::new(term.permit().clone()));
+    let report = |resource: &Resource, status: Status| {
+        let mut reporter = Reporter::new(&work.api(resource));
+        reporter.report(Some(&Error::Refused(Box::new(status))));
+        reporter
+    };
+    let forbidden = || Status::forbidden(&LEASES.group_resource(), "", "no");
+    let _forbidden = [report(&WATCHED[0], forbidden()), report(&LEASES, forbidden())];
+    let _failing = [&WATCHED[1], &WATCHED[2]].map(|resource| report(resource, Status::service_unavailable("no")));
+    let stalled = term.permit().work().watching.exceeds(Duration::from_secs(1));
+    tokio::time::timeout(Duration::from_secs(2), stalled).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

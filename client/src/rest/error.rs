@@ -103,6 +103,11 @@ impl Error {
         }
     }
 
+    /// The user lacks the permission.
+    pub(crate) fn is_forbidden(&self) -> bool {
+        self.status().is_some_and(|status| status.code == 403)
+    }
+
     /// The object has changed, or is another one, since it was read.
     pub fn is_conflict(&self) -> bool {
         self.reason() == Some(Reason::Conflict)

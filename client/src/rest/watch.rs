@@ -46,7 +46,7 @@ const STREAM_TIME_LEAST: Duration = Duration::from_secs(1);
 /// How often in a row an event may be unreadable before the changes count as lost.
 const UNREADABLE_MAX: u32 = 3;
 
-/// How long the server may fail every attempt to resume with an internal error, before the changes count as lost.
+/// How long the server may fail every attempt to resume with an internal error or 403, before the changes count as lost.
 const RESUME_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The longest `Retry-After` that is honoured.
@@ -232,7 +232,7 @@ pub enum Gap {
         /// The last one known.
         after: String,
     },
-    /// The same event could not be read again and again, by this client or by the server.
+    /// The same event could not be read again and again, by this client or by the server, or the watch stays forbidden.
     #[error("an event after resource version {after} cannot be read")]
     Unreadable {
         /// The last one known.
@@ -263,7 +263,7 @@ pub struct Watch {
     not_before: Option<Instant>,
     backoff: Backoff,
     unreadable: u32,
-    /// Runs from an internal error of the server until the next event.
+    /// Runs from an internal error of the server, or a 403, until the next event.
     resuming: Stall,
     reporter: Reporter,
 }
@@ -414,7 +414,9 @@ impl Watch {
             }
             return Ok(());
         }
-        if error.status().is_some_and(|status| status.code >= 500) && !planted::is(Bug::WatchFailsOnReplacedRevision) {
+        // A user who may only list learns of changes by listing again.
+        let may_last = error.is_forbidden() || error.status().is_some_and(|status| status.code >= 500);
+        if may_last && !planted::is(Bug::WatchFailsOnReplacedRevision) {
             self.resuming.begin();
             if self.resuming.takes_step(RESUME_PATIENCE, 1) {
                 return Err(Gap::Unreadable { after: self.after.clone(), source: Box::new(error) });
