@@ -76,7 +76,11 @@ const POD_CERTIFICATE: &[Attribute] = &[
     at("spec.podName", &[&["spec", "podName"]]),
     at("spec.nodeName", &[&["spec", "nodeName"]]),
 ];
-const SLICE: &[Attribute] = &[at("spec.nodeName", &[&["spec", "nodeName"]]), at("spec.driver", &[&["spec", "driver"]])];
+const SLICE: &[Attribute] = &[
+    at("spec.nodeName", &[&["spec", "nodeName"]]),
+    at("spec.driver", &[&["spec", "driver"]]),
+    at("spec.pool.name", &[&["spec", "pool", "name"]]),
+];
 
 /// The kind's labels beside `metadata.name` and `metadata.namespace`; none for most.
 pub fn of(kind: &GroupVersionKind) -> &'static [Attribute] {
