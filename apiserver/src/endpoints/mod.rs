@@ -13,6 +13,7 @@ mod create;
 pub(crate) mod decode;
 mod delete;
 mod get;
+mod gzip_stream;
 mod list;
 pub(crate) mod negotiate;
 mod owners;

@@ -26,13 +26,13 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use super::Ask;
 use super::negotiate::{Meta, Shown};
 use super::pace::Pace;
 use super::parameters::ReadOptions;
 use super::sent::Sent;
 use super::show::{Held, Showing};
 use super::table::{self, Frame, Include};
+use super::{Ask, gzip_stream};
 use crate::metrics::Labels;
 use crate::registry::views::{self, View};
 use crate::server::SendLimit;
@@ -76,6 +76,7 @@ pub(crate) async fn watch(ask: &Ask, definition: &Definition) -> Result<Response
     };
     let watch = showing.store.watch_converted(&place, how, showing.is_conversion_optional()).await?;
     let has_end = options.initial_events == Some(true);
+    let is_compressed = has_end && options.bookmarks && showing.wish.takes_gzip;
     let labels = Labels::of(&ask.method, &ask.info, "");
     let watching = Watching {
         watch,
@@ -100,7 +101,8 @@ pub(crate) async fn watch(ask: &Ask, definition: &Definition) -> Result<Response
         let events = events.map(move |event| event.map(|event| event.slice(begins..)));
         return Ok(socket.map(|()| Body::from_stream(events)));
     }
-    let mut response = Response::new(Body::from_stream(events));
+    let mut response =
+        if is_compressed { gzip_stream::response(events.boxed()) } else { Response::new(Body::from_stream(events)) };
     response.extensions_mut().insert(limit);
     let media_type = match form {
         Form::Protobuf => "application/vnd.kubernetes.protobuf;stream=watch",
