@@ -427,7 +427,10 @@ async fn metrics_have_the_names_types_and_labels_of_a_real_server() {
     // Upstream has neither this, which the library tells with the rest of the process, nor what has our name.
     assert!(found.remove("gauge process_threads"));
     found.retain(|family| !family.contains(" fairlead_"));
-    let expected: BTreeSet<String> = expected.lines().map(str::to_owned).collect();
+    // Whether a read waits for a cache depends on the version of etcd.
+    found.remove("histogram apiserver_watch_cache_read_wait_seconds group,resource");
+    let added = include_str!("fixtures/metrics-1.37.txt");
+    let expected: BTreeSet<String> = expected.lines().chain(added.lines()).map(str::to_owned).collect();
     let others = |one: &BTreeSet<String>, other| one.difference(other).cloned().collect::<Vec<_>>().join("\n  ");
     let (ours, theirs) = (others(&found, &expected), others(&expected, &found));
     assert!(found == expected, "only here:\n  {ours}\nonly in a real server's:\n  {theirs}");

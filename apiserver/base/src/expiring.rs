@@ -46,6 +46,11 @@ impl<V: Clone> Expiring<V> {
         entries.get(key).filter(|(end, _)| Instant::now() < *end).map(|(_, value)| value.clone())
     }
 
+    /// Forgets all entries.
+    pub fn clear(&self) {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    }
+
     /// Stores a value that expires after `lives`.
     pub fn put(&self, key: Key, value: V, lives: Duration) {
         let (now, mut entries) = (Instant::now(), self.entries.lock().unwrap_or_else(PoisonError::into_inner));

@@ -61,6 +61,13 @@ const KMS_SECONDS: &[f64] = &[
     1.6384, 3.2768, 6.5536, 13.1072, 26.2144, 52.4288,
 ];
 
+/// Seconds for which a read waits for a watch cache.
+const READ_WAIT_SECONDS: &[f64] = REQUEST_SECONDS.split_at(13).0;
+/// Seconds that a watch cache takes to load.
+const LOAD_SECONDS: &[f64] = &[0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 180.0, 600.0];
+/// Seconds of an event's way to a watcher.
+const DISPATCH_SECONDS: &[f64] = &[0.0001, 0.0005, 0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0];
+
 const ABOUT: &[&str] = &["verb", "group", "version", "resource", "subresource", "scope", "component"];
 const LEVEL: &[&str] = &["priority_level"];
 const FLOW: &[&str] = &["priority_level", "flow_schema"];
@@ -173,6 +180,31 @@ families!(
         errors: IntCounterVec = "etcd_request_errors_total", "Requests to the store that failed.", labels OPERATION;
         events: IntCounterVec = "apiserver_storage_events_received_total", "Watch events received from the store.", labels RESOURCE;
         progress: IntGaugeVec = "etcd_bookmark_counts", "Progress notifications received from the store.", labels RESOURCE;
+    }
+);
+
+families!(
+    /// Lists, decoding and the timing of watch caches, as in Kubernetes 1.37.
+    #[non_exhaustive]
+    Reads {
+        lists: IntCounterVec = "apiserver_storage_list_total", "Lists, by whether the store or a watch cache served them.",
+            labels &["group", "resource", "storage", "index"];
+        fetched: IntCounterVec = "apiserver_storage_list_fetched_objects_total", "Objects read for lists.",
+            labels &["group", "resource", "storage", "index"];
+        evaluated: IntCounterVec = "apiserver_storage_list_evaluated_objects_total",
+            "Objects from the store that were tested against a list's selectors.", labels &["group", "resource", "storage"];
+        returned: IntCounterVec = "apiserver_storage_list_returned_objects_total", "Objects returned by lists.",
+            labels &["group", "resource", "storage"];
+        decode_errors: IntCounterVec = "apiserver_storage_decode_errors_total", "Failures to decode a stored object.", labels RESOURCE;
+        read_wait_seconds: HistogramVec = "apiserver_watch_cache_read_wait_seconds",
+            "Time that reads waited for a watch cache to reach a revision.", labels RESOURCE, buckets READ_WAIT_SECONDS;
+        load_seconds: HistogramVec = "apiserver_watch_cache_initialization_duration_seconds",
+            "Time that a watch cache took to load.", labels RESOURCE, buckets LOAD_SECONDS;
+        load_errors: IntCounterVec = "apiserver_watch_cache_initialization_errors_total",
+            "Failed attempts to load a watch cache.", labels RESOURCE;
+        dispatch_seconds: HistogramVec = "apiserver_watch_events_dispatch_duration_seconds",
+            "Time from an event's arrival from the store until a watcher takes it, in total and by stage.",
+            labels &["group", "resource", "stage"], buckets DISPATCH_SECONDS;
     }
 );
 

@@ -19,10 +19,21 @@ use super::{Ask, decode, negotiate, respond};
 use crate::registry::deletion::{Dependents, Options};
 use crate::registry::terms::Terms;
 
+/// The option that deletes an object which cannot be read.
+pub(super) const UNSAFE: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
+
+pub(super) fn is_unsafe(options: &Map) -> bool {
+    options.get(UNSAFE).and_then(Value::as_bool) == Some(true)
+}
+
 pub(crate) async fn delete(ask: &Ask, definition: &Definition, body: Body) -> Result<Response<Body>, Status> {
     let showing = ask.showing(definition, false)?;
     let (options, terms, is_orphaning) = options(ask, body).await?;
     let (place, strategy) = (ask.place(&showing.kind), showing.store.strategy());
+    if is_unsafe(&terms.options) {
+        let status = showing.store.delete_unreadable(&place, &terms).await?;
+        return respond::output(&showing, &ask.parameters, 200, crate::registry::Output::Status(status)).await;
+    }
     if let Some(why) = strategy.never_ends(&place.name) {
         return Err(Status::forbidden(&place.resource, &place.name, why));
     }
@@ -40,6 +51,10 @@ pub(crate) async fn delete_collection(
     let showing = ask.showing(definition, false)?;
     let listing = ReadOptions::read(&ask.parameters, false, &**showing.store.model(), &showing.kind)?.listing()?;
     let (options, terms, _) = options(ask, body).await?;
+    if is_unsafe(&terms.options) {
+        let why = "is not allowed with DELETECOLLECTION, try again after removing the option";
+        invalid("DeleteOptions", &[Error::invalid(&Path::new(UNSAFE), true, why)])?;
+    }
     warn(ask, showing.store.strategy(), &options);
     let place = ask.place(&showing.kind);
     let deleted = showing.store.delete_collection(&place, &terms, &options, listing).await?;
@@ -80,6 +95,9 @@ fn from_query(ask: &Ask) -> Result<Map, Status> {
     if let Some(orphans) = parameters.truth("orphanDependents") {
         map.insert("orphanDependents", orphans);
     }
+    if let Some(is_unsafe) = parameters.truth(UNSAFE) {
+        map.insert(UNSAFE, is_unsafe);
+    }
     if let Some(policy) = parameters.text("propagationPolicy") {
         map.insert("propagationPolicy", policy);
     }
@@ -118,6 +136,11 @@ pub(crate) fn read(map: &Map) -> Result<(Options, bool), Status> {
     let dry_run = map.get("dryRun").and_then(Value::as_list).unwrap_or_default();
     let dry_run: Vec<&str> = dry_run.iter().filter_map(Value::as_str).collect();
     dry_run_errors(&dry_run, &mut errors);
+    for other in ["propagationPolicy", "orphanDependents", "gracePeriodSeconds", "preconditions"] {
+        if is_unsafe(map) && map.get(other).is_some_and(|value| !matches!(value, Value::Null)) {
+            errors.push(Error::invalid(&Path::new(UNSAFE), true, format!("cannot be set together with .{other}")));
+        }
+    }
     invalid("DeleteOptions", &errors)?;
     let precondition = |name: &str| {
         let text = map.get("preconditions")?.as_map()?.text(name)?;

@@ -67,9 +67,13 @@ impl Server {
     }
 
     fn over(memory: Memory, gate: impl FnOnce(&Arc<Stores>) -> Gate) -> Server {
+        Server::configured(memory, Config::default(), gate)
+    }
+
+    pub(crate) fn configured(memory: Memory, config: Config, gate: impl FnOnce(&Arc<Stores>) -> Gate) -> Server {
         let (backend, resources) = (Arc::new(memory.clone()), Registry::builtin());
         discovery::serve_versions(&resources, &[]);
-        let stores = Stores::with(backend, resources, Config::default(), Arc::new(world::testing::Still::default()));
+        let stores = Stores::with(backend, resources, config, Arc::new(world::testing::Still::default()));
         let others = discovery::Others::default();
         let parts = Parts {
             stores: Arc::clone(&stores),

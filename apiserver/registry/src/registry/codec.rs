@@ -21,7 +21,7 @@ use fairlead_api::status::Status;
 use fairlead_api::time::{Instant, Precision};
 
 use super::model::Model;
-use crate::storage::{self, Attributes, BoxError, Revision, Seal};
+use crate::storage::{self, Attributes, BoxError, Meter, Revision, Seal};
 
 /// Levels of JSON that lists, tables, events and reviews put around an object.
 const LEVELS_AROUND_MAX: usize = 8;
@@ -39,6 +39,7 @@ pub(crate) struct Codec {
     labels: Arc<[Arc<str>]>,
     /// What they are sealed with in the store.
     seal: Option<Arc<dyn Seal>>,
+    meter: Option<Arc<Meter>>,
 }
 
 impl Codec {
@@ -50,12 +51,17 @@ impl Codec {
             None => format!("{{\"apiVersion\":\"{version}\",\"kind\":\"{}\",", kind.kind),
         };
         let labels = model.attributes().iter().map(|attribute| attribute.label.into()).collect();
-        Codec { model, kind, ty, head: head.into(), labels, seal: None }
+        Codec { model, kind, ty, head: head.into(), labels, seal: None, meter: None }
     }
 
     /// The same for objects that are sealed.
     pub(crate) fn sealed(self, seal: Option<Arc<dyn Seal>>) -> Codec {
         Codec { seal, ..self }
+    }
+
+    /// The same with the resource's metrics.
+    pub(crate) fn metered(self, meter: Option<Meter>) -> Codec {
+        Codec { meter: meter.map(Arc::new), ..self }
     }
 
     /// An object as it is stored: without its resourceVersion. It is left as it would be read back.
@@ -250,5 +256,9 @@ impl storage::Codec for Codec {
 
     fn seal(&self) -> Option<&dyn Seal> {
         self.seal.as_deref()
+    }
+
+    fn meter(&self) -> Option<&Meter> {
+        self.meter.as_deref()
     }
 }

@@ -34,6 +34,7 @@ mod reserve;
 pub mod selector;
 pub mod store;
 pub mod terms;
+mod unreadable;
 pub mod update;
 mod versioned;
 pub mod views;
@@ -68,7 +69,7 @@ use crate::allocation::Allocation;
 use crate::cacher::{self, Cacher};
 use crate::metrics;
 use crate::storage::encryption::{AtHand, Encryption};
-use crate::storage::{self, Backend, Backlogs, Collection, Counted, Direct, Storage};
+use crate::storage::{self, Backend, Backlogs, Collection, Counted, Direct, Meter, Storage};
 
 /// How stores work.
 #[derive(Clone, Debug)]
@@ -151,6 +152,7 @@ pub struct Stores {
     allocation: Allocating,
     recorder: SharedRecorder,
     uncached: OnceLock<Uncached>,
+    reads: OnceLock<metrics::Reads>,
     /// Signals that a custom resource was added or replaced.
     defined: watch::Sender<()>,
     shutdown: CancellationToken,
@@ -176,6 +178,7 @@ impl Stores {
             allocation: Allocating::default(),
             recorder: SharedRecorder::default(),
             uncached: OnceLock::new(),
+            reads: OnceLock::new(),
             defined: watch::Sender::default(),
             shutdown: CancellationToken::new(),
             feeds: TaskTracker::new(),
@@ -208,6 +211,12 @@ impl Stores {
     #[doc(hidden)]
     pub fn bypass_cache(&self, resources: Uncached) {
         let _ = self.uncached.set(resources);
+    }
+
+    /// Records metrics of the stores that are opened from now on. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn measure_with(&self, families: metrics::Reads) {
+        let _ = self.reads.set(families);
     }
 
     /// Time and chance.
@@ -384,7 +393,8 @@ impl Stores {
         // Events lie where the legacy group has them, whoever shows them.
         let lies_as = GroupResource { group: kind.group.clone(), resource: resource.name.clone().into() };
         let seal = self.config.encryption.as_ref().map(|encryption| encryption.of(&lies_as));
-        let codec = Codec::new(Arc::clone(&model), kind.clone(), ty).sealed(seal.clone());
+        let meter = self.reads.get().map(|families| Meter::new(families, &lies_as));
+        let codec = Codec::new(Arc::clone(&model), kind.clone(), ty).sealed(seal.clone()).metered(meter);
         let backend = Arc::new(Counted::new(Arc::clone(&self.backend), &self.config.metrics, &lies_as));
         let backend: Arc<dyn Backend> = match &seal {
             Some(seal) => Arc::new(AtHand::new(backend, Arc::clone(seal))),

@@ -237,6 +237,7 @@ impl Store {
     fn decode(&self, object: &storage::Object) -> Result<Arc<Object>, Status> {
         let decoded = self.0.codec.decode(&object.encoded).or_else(|error| {
             tracing::error!(key = %object.key, %error, "cannot decode a stored object; delete it");
+            self.0.storage.codec().meter().into_iter().for_each(storage::Meter::decode_failed);
             self.0.codec.salvage(&object.encoded).ok_or(error)
         });
         decoded.map(Arc::new).map_err(|error| Status::internal(&format!("{} cannot be decoded: {error}", object.key)))

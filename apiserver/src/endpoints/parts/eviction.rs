@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use fairlead_api::body;
+use fairlead_api::field::{Error, Path};
 use fairlead_api::gvk::{GroupResource, GroupVersionKind};
 use fairlead_api::json::Unknown;
 use fairlead_api::object::{Object, Value};
@@ -58,6 +59,11 @@ pub(in crate::endpoints) async fn evict(ask: &Ask, pods: &Definition, body: Body
         return Err(Status::bad_request("name in URL does not match name in Eviction object"));
     }
     let asked = eviction.fields.get("deleteOptions").and_then(Value::as_map).cloned().unwrap_or_default();
+    if delete::is_unsafe(&asked) {
+        let why = "can not be set for pod eviction, try after removing the option";
+        let error = Error::invalid(&Path::new("deleteOptions").child(delete::UNSAFE), true, why);
+        return Err(Status::invalid(&EVICTION, &place.name, &[error]));
+    }
     let (delete_options, dry_run) = delete::read(&asked)?;
     let mut terms = ask.terms(Part::Main, &options)?;
     terms.dry_run |= dry_run;

@@ -2,6 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::storage::Meter;
+
 /// See above; each only grows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Done {
@@ -50,6 +52,7 @@ pub(crate) struct Counts {
     pub(crate) returned: Count,
     pub(crate) consistent: Count,
     pub(crate) behind: Count,
+    pub(crate) meter: Option<Meter>,
 }
 
 impl Counts {

@@ -91,7 +91,7 @@ impl Outlets {
 
     /// The scopes of the nodes that an object is on before and after a change. One that cannot be decoded may be on any.
     fn nodes_of(&self, change: &Change) -> Vec<String> {
-        if let Some(Err(_)) = change.current {
+        if matches!(change.current, Some(Err(_))) || matches!(change.previous, Some(Err(_))) {
             return self
                 .by_scope
                 .keys()

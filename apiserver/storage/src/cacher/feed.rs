@@ -219,6 +219,7 @@ impl Feed {
     }
 
     async fn take(&self, update: Update, budget: &mut Budget) {
+        let received = Instant::now();
         let changes = match update {
             Update::Changes(mut raws) => {
                 if planted::is(Bug::CacheDropsDelete) {
@@ -238,6 +239,7 @@ impl Feed {
             }
         };
         self.shared.snapshots().changed(&changes);
+        super::latency::stamp(&changes, received);
         let revision = self.shared.cache().revision();
         if revision > self.shared.freshness().cached() {
             self.shared.currency().advanced();

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::feed::Pause;
 use super::shared::Shared;
@@ -30,6 +30,17 @@ pub(super) struct Loaded {
 /// # Errors
 /// When the first page fails, or the store compacts changes that the load needs.
 pub(super) async fn load(shared: &Shared) -> Result<Loaded, Error> {
+    let begun = Instant::now();
+    let loaded = read_state(shared).await;
+    match (&shared.counts().meter, &loaded) {
+        (Some(meter), Ok(_)) => meter.loaded(begun.elapsed()),
+        (Some(meter), Err(_)) => meter.load_failed(),
+        (None, _) => {}
+    }
+    loaded
+}
+
+async fn read_state(shared: &Shared) -> Result<Loaded, Error> {
     shared.listed();
     let first = page(shared, None, None).await?;
     let (position, mut changes) = (watch::Sender::new(first.revision), BTreeMap::new());

@@ -24,6 +24,7 @@ mod dispatch;
 mod feed;
 mod freshness;
 mod history;
+mod latency;
 mod load;
 mod pages;
 mod reads;

@@ -95,6 +95,9 @@ impl Range {
         counts.lists.add(1);
         counts.examined.add(examined);
         counts.returned.add(selected.len());
+        if let Some(meter) = &counts.meter {
+            meter.listed_from_cache(options.predicate.node_name().is_some(), examined, selected.len());
+        }
         let left = count - examined;
         let last = selected.last().filter(|_| left > 0);
         let token = last.map(|last| ContinueToken::after(last.key.as_str(), Some(revision)).encode(&options.scope));

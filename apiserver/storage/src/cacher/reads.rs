@@ -47,6 +47,8 @@ impl Cacher {
         if !self.is_ready() {
             return Ok(false);
         }
+        let meter = self.shared.counts().meter.as_ref();
+        let _waiting = meter.filter(|_| self.shared.freshness().cached() < requested).map(|meter| meter.read_wait());
         tokio::select! {
             biased;
             is_reached = self.shared.freshness().within(requested, self.shared.config().fresh_within) => {

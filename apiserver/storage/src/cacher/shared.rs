@@ -71,7 +71,7 @@ impl Shared {
             scans: Semaphore::new(SCANS_MAX),
             created: Instant::now(),
             lists: AtomicUsize::new(0),
-            counts: Counts::default(),
+            counts: Counts { meter: direct.shared_codec().meter().cloned(), ..Counts::default() },
             written: Written::default(),
             foretold: Arc::default(),
             snapshots: Snapshots::default(),

@@ -16,6 +16,7 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TryRecvError;
 
 use super::dispatch::{End, Queued};
+use super::latency::Latency;
 use super::shared::Shared;
 use super::snapshots::Snapshot;
 use crate::storage::bookmark::Bookmarks;
@@ -47,6 +48,7 @@ pub(crate) struct CacheWatch {
     held: Option<Queued>,
     /// The last change that was seen, delivered or not.
     position: Revision,
+    latency: Option<Box<Latency>>,
 }
 
 /// Where to put the state that an event replaces, for a caller that wants it.
@@ -94,6 +96,7 @@ impl CacheWatch {
             wanted: None,
             marks_end: options.initial_events,
             held: None,
+            latency: shared.counts().meter.as_ref().map(|meter| Box::new(Latency::new(meter))),
             // Only the state's end, not the future that a watch may wait for, is a place to make bookmarks from.
             position: Revision::ZERO,
             registration,
@@ -156,6 +159,10 @@ impl CacheWatch {
         if let Some(previous) = previous.as_mut().filter(|_| event.is_some()) {
             **previous = change.replaced();
         }
+        // What comes from the history is late because its client is.
+        if let Some(latency) = self.latency.as_mut().filter(|_| event.is_some() && change.revision > self.upto) {
+            latency.observe(&change);
+        }
         Ok(event)
     }
 
@@ -192,6 +199,7 @@ impl CacheWatch {
             if let Some(event) = self.at_hand(previous.as_deref_mut())? {
                 return Ok(event);
             }
+            self.latency.iter_mut().for_each(|latency| latency.flush());
             let least = self.wanted.as_ref().map(|wanted| wanted.from.max(self.position));
             let bookmarks = self.bookmarks.as_mut().filter(|_| self.wanted.is_none());
             let Registration { shared, buffer, .. } = &mut self.registration;

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use tokio::time::Instant;
 
 use super::backend::RawChange;
 use super::{Codec, Error, Key, Object, Predicate, Record, Revision, Undecodable};
@@ -52,13 +53,15 @@ pub struct Change {
     pub previous: Option<Decoded>,
     /// The previous object at this change's revision: made for the first watcher that has to see it go.
     departed: OnceLock<Decoded>,
+    /// When a cache received it from the store, and when it had applied it.
+    pub(crate) arrival: OnceLock<(Instant, Instant)>,
 }
 
 impl Change {
     /// From what a decoder has made of both states.
     #[must_use]
     pub fn new(key: Key, revision: Revision, current: Option<Decoded>, previous: Option<Decoded>) -> Self {
-        Change { key, revision, current, previous, departed: OnceLock::new() }
+        Change { key, revision, current, previous, departed: OnceLock::new(), arrival: OnceLock::new() }
     }
 
     /// From what the store's watch has delivered.
@@ -79,7 +82,6 @@ impl Change {
     /// [`Error::Undecodable`]: the watch has to end before its revision moves past this change.
     pub fn seen_through(&self, predicate: &dyn Predicate, codec: &dyn Codec) -> Result<Option<Event>, Error> {
         let selected = |object: &Arc<Object>| predicate.matches(&object.attributes);
-        // What could not be decoded was never delivered.
         let was = matches!(&self.previous, Some(Ok(object)) if selected(object));
         match &self.current {
             Some(Err(undecodable)) => Err(Error::Undecodable(Arc::clone(undecodable))),
@@ -88,7 +90,11 @@ impl Change {
                 Ok(Some(if was { Event::Modified(object) } else { Event::Added(object) }))
             }
             _ if was => Ok(Some(Event::Deleted(self.departed(codec)?))),
-            _ => Ok(None),
+            _ => match &self.previous {
+                // The client may have it from another apiserver, or from before its key was removed. Only a list tells it the end.
+                Some(Err(undecodable)) => Err(Error::Undecodable(Arc::clone(undecodable))),
+                _ => Ok(None),
+            },
         }
     }
 

@@ -30,6 +30,7 @@ mod key;
 mod lease;
 #[cfg(any(test, feature = "conformance"))]
 pub mod memory;
+mod meter;
 mod object;
 mod options;
 pub(crate) mod outage;
@@ -61,6 +62,8 @@ pub use event::{Change, Decoded, Event};
 pub(crate) use event::{current, decode};
 pub use foretold::{Foretold, Known, Telling};
 pub use key::{Collection, Key, Scope};
+#[doc(hidden)]
+pub use meter::Meter;
 pub use object::{Attributes, Codec, Everything, Memo, Object, Predicate, Record, Seal, SealId};
 pub use options::{At, ListOptions, Match, Meaningless, WatchFrom, WatchOptions};
 pub use restore::Restores;

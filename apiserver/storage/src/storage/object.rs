@@ -12,7 +12,7 @@ use bytes::Bytes;
 use tokio::sync::watch;
 
 use super::error::{BoxError, Undecodable};
-use super::{Key, Revision};
+use super::{Key, Meter, Revision};
 
 /// What selectors and preconditions look at.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,6 +70,12 @@ pub trait Codec: fmt::Debug + Send + Sync {
     fn seal(&self) -> Option<&dyn Seal> {
         None
     }
+
+    /// Where the resource's metrics are recorded, if anywhere.
+    #[doc(hidden)]
+    fn meter(&self) -> Option<&Meter> {
+        None
+    }
 }
 
 /// Seals objects, each for its place in the store, and opens them again.
@@ -99,6 +105,14 @@ pub trait Seal: fmt::Debug + Send + Sync {
     /// Asks for the keys of these, which can be opened then, if they are had.
     async fn unlock(&self, stored: &[Bytes]) {
         let _ = stored;
+    }
+
+    /// Checks that the key management services respond now, and forgets their earlier failures.
+    ///
+    /// # Errors
+    /// That one is unhealthy, so that a failure to open an object says nothing about the object.
+    async fn check_providers(&self) -> Result<(), BoxError> {
+        Ok(())
     }
 
     /// What objects are sealed with now.
@@ -217,7 +231,8 @@ impl Object {
         let Record { key, revision, value } = record;
         let opened = codec.seal().map_or_else(|| plain(value), |seal| seal.open(key, value));
         match opened {
-            Ok((value, seal)) => Object::opened(codec, Record { key: key.clone(), revision: *revision, value }, seal),
+            Ok((value, seal)) => Object::opened(codec, Record { key: key.clone(), revision: *revision, value }, seal)
+                .inspect_err(|_| codec.meter().into_iter().for_each(Meter::decode_failed)),
             Err(source) => Err(Undecodable { key: key.clone(), revision: *revision, source }),
         }
     }

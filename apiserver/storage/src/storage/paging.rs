@@ -7,7 +7,10 @@
 use std::sync::Arc;
 
 use super::backend::{Range, Ranged};
-use super::{At, Codec, ContinueToken, Direct, Error, List, ListOptions, Object, Revision, Storage as _, decode};
+use super::meter::ListCost;
+use super::{
+    At, Codec, ContinueToken, Direct, Error, List, ListOptions, Object, Revision, Scope, Storage as _, decode,
+};
 
 /// Lists as the options say.
 ///
@@ -19,6 +22,10 @@ pub(crate) async fn list(direct: &Direct, options: &ListOptions) -> Result<List,
         let ranged = direct.page_size().read(direct.backend(), paging.range()).await;
         let ranged = ranged.map_err(|error| paging.with_token(error))?;
         if let Some(list) = paging.take(direct.codec(), &ranged)? {
+            // A get comes here too.
+            if let Some(meter) = direct.codec().meter().filter(|_| !matches!(options.scope, Scope::Object(_))) {
+                meter.listed_from_store(ListCost { returned: list.objects.len(), ..paging.cost });
+            }
             return Ok(list);
         }
     }
@@ -35,6 +42,7 @@ struct Paging<'a> {
     revision: Option<Revision>,
     has_token: bool,
     objects: Vec<Arc<Object>>,
+    cost: ListCost,
 }
 
 impl<'a> Paging<'a> {
@@ -55,6 +63,7 @@ impl<'a> Paging<'a> {
             start: token.map(|token| token.start),
             revision,
             objects: Vec::new(),
+            cost: ListCost::default(),
         })
     }
 
@@ -83,6 +92,8 @@ impl<'a> Paging<'a> {
                 self.objects.push(object);
             }
         }
+        self.cost.fetched += ranged.records.len();
+        self.cost.evaluated += examined;
         let left = ranged.count.saturating_sub(examined);
         let last = examined.checked_sub(1).map(|last| ranged.records[last].key.as_str());
         match last {

@@ -319,6 +319,15 @@ impl Seal for OfResource {
         }
     }
 
+    async fn check_providers(&self) -> Result<(), BoxError> {
+        let rules = self.encryption.rules();
+        let services: Vec<_> = rules.of(&self.resource).into_iter().flat_map(Ways::services).collect();
+        for service in services {
+            service.check().await?;
+        }
+        Ok(())
+    }
+
     fn current(&self) -> SealId {
         match self.encryption.rules().writer(&self.resource) {
             Writer::Plain => SealId::PLAIN,

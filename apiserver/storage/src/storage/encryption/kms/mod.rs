@@ -130,6 +130,19 @@ impl Service {
         lock(&self.health).clone()
     }
 
+    /// Asks for its status now. If it is healthy, the seeds that it failed to decrypt are asked for again when they are next needed.
+    pub(super) async fn check(&self) -> Result<(), String> {
+        let why = match self.ask("Status", self.plugin.status()).await {
+            Ok(status) if status.healthz == "ok" => {
+                self.failed.clear();
+                return Ok(());
+            }
+            Ok(status) => status.healthz,
+            Err(error) => error.to_string(),
+        };
+        Err(format!("KMS provider {} is unhealthy: {why}", self.settings.name))
+    }
+
     /// Keeps up with it, for ever.
     pub(super) async fn follow(&self) {
         loop {
