@@ -64,6 +64,24 @@ const PREREQUISITES: [Prerequisite; 10] = [
     },
 ];
 
+/// Flags without effect that say where or how data is stored, or who gets in, and what happens instead.
+const CONSEQUENCES: [(&str, &str); 8] = [
+    (
+        "etcd-servers-overrides",
+        "every resource is stored at --etcd-servers, so apiservers that follow this flag see other objects",
+    ),
+    ("storage-media-type", "objects are stored as JSON"),
+    ("emulated-version", "objects are stored in this release's storage versions, which older apiservers may not read"),
+    (
+        "min-compatibility-version",
+        "objects are stored in this release's storage versions, which older apiservers may not read",
+    ),
+    ("enable-garbage-collector", "deletion propagation is always on"),
+    ("feature-gates", "no gate is switched, including those that restrict authentication, authorization or admission"),
+    ("external-hostname", "the ServiceAccount issuer's discovery ignores it; set --service-account-jwks-uri"),
+    ("peer-ca-file", "no request is proxied to another apiserver, and this CA verifies no peer"),
+];
+
 fn prerequisite(name: &str) -> Option<&'static Prerequisite> {
     let is_implemented = table::find(name).is_some_and(|flag| flag.effect == Effect::Full);
     PREREQUISITES.iter().find(|each| is_implemented && name.starts_with(each.prefix))
@@ -84,12 +102,36 @@ pub(super) fn find(given: &Given) -> Vec<&'static str> {
 pub(crate) fn warn(flags: &[&'static str]) {
     let mut unimplemented = Vec::new();
     for &flag in flags {
-        match prerequisite(flag) {
-            Some(each) => tracing::warn!(flag, needs = each.needs, "this flag has no effect without another setting"),
-            None => unimplemented.push(flag),
+        match (prerequisite(flag), CONSEQUENCES.iter().find(|(name, _)| *name == flag)) {
+            (Some(each), _) => {
+                tracing::warn!(flag, needs = each.needs, "this flag has no effect without another setting")
+            }
+            (None, Some((_, consequence))) => tracing::warn!("--{flag} has no effect: {consequence}"),
+            (None, None) => unimplemented.push(flag),
         }
     }
     if !unimplemented.is_empty() {
         tracing::warn!(flags = unimplemented.join(","), "these flags are accepted but have no effect");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::File;
+
+    use super::*;
+
+    #[test]
+    fn a_flag_about_data_or_access_gets_a_warning_of_its_own() {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let subscriber = tracing_subscriber::fmt().with_writer(File::create(&log).unwrap()).finish();
+        let unimplemented = table::all().filter(|flag| flag.effect == Effect::Later);
+        let flags: Vec<_> = unimplemented.map(|flag| flag.name).collect();
+        tracing::subscriber::with_default(subscriber, || warn(&flags));
+        let log = std::fs::read_to_string(&log).unwrap();
+        for (flag, consequence) in CONSEQUENCES {
+            assert!(log.contains(&format!("--{flag} has no effect: {consequence}\n")), "{flag}: {log}");
+        }
+        assert_eq!(log.lines().count(), CONSEQUENCES.len() + 1, "the others share a line");
     }
 }

@@ -81,6 +81,8 @@ pub struct Settings {
     /// Whether it starts only with a store that accounts for most of its endpoints.
     pub etcd_requires_majority: bool,
     pub(crate) uncached: Uncached,
+    /// The entries of `--etcd-servers-overrides`, which are checked but not followed.
+    pub(crate) etcd_overrides: Vec<String>,
     /// The change journal.
     pub journal: Journal,
     /// The TracingConfiguration file.
@@ -95,6 +97,7 @@ impl From<Config> for Settings {
             etcd_login: None,
             etcd_requires_majority: false,
             uncached: Uncached::Only(Vec::new()),
+            etcd_overrides: Vec::new(),
             journal: Journal::default(),
             tracing: None,
         }
@@ -127,6 +130,7 @@ impl Settings {
             settings.etcd_login = etcd_login(&given)?;
             settings.etcd_requires_majority = given.boolean("etcd-require-majority");
             settings.uncached = super::watch_cache::uncached(&given)?;
+            settings.etcd_overrides = given.all("etcd-servers-overrides");
             settings.journal = super::journal::journal(&given)?;
             settings.tracing = given.path("tracing-config-file");
             settings.config.without_effect.retain(|name| !has_flag(name));

@@ -15,6 +15,7 @@ mod etcd_client;
 mod files;
 mod journal;
 mod may;
+mod overrides;
 mod reload;
 mod runtime_config;
 mod sizes;
@@ -30,6 +31,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_apiserver_base::metrics::Reads;
 use fairlead_apiserver_journal::Journal;
 use fairlead_client::etcd::Client;
 use fairlead_client::etcd::FirstCluster;
@@ -68,6 +70,7 @@ use crate::takeover::Takeover;
 use crate::{admission, certificates, crd, discovery, registry};
 use files::Files;
 use journal::Observers;
+pub use overrides::{SplitStore, check_overrides};
 use reload::File;
 use starting::Starting;
 use synced::Synced;
@@ -156,7 +159,8 @@ impl Process {
     /// # Errors
     /// [`Error`] names the setting that cannot be honoured.
     pub fn with_settings(settings: Settings) -> Result<Process, Error> {
-        let Settings { mut config, kubelet, etcd_login, etcd_requires_majority, uncached, journal, tracing } = settings;
+        let Settings { mut config, kubelet, etcd_login, etcd_requires_majority, uncached, journal, tracing, .. } =
+            settings;
         config::warn_of_ineffective(&config.without_effect);
         let (listener, address, advertised) = listen(&config.serving)?;
         let files = Files::ensure(&mut config, advertised)?;
@@ -172,6 +176,7 @@ impl Process {
         let encryption = encryption(&config.etcd, &metrics, &mut tasks)?;
         let stores = stores(&config, &client, &metrics, encryption.clone());
         stores.bypass_cache(uncached);
+        stores.measure_with(Reads::register(&registry)?);
         let backend = stores.backend();
         tasks.add(Until::Drained, |end| store_contact::run(backend, end));
         registry.register(Box::new(Gauges::new(Arc::clone(&stores))))?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use fairlead_apiserver::config::{Command, Settings};
-use fairlead_apiserver::process::Process;
+use fairlead_apiserver::process::{Process, check_overrides};
 use fairlead_store_cli::help::wrap;
 
 use super::process::{exit_code, logging, print, raise_open_files_limit, runtime};
@@ -40,6 +40,10 @@ fn serve(settings: Settings) -> anyhow::Result<u8> {
     let longest = config.serving.shutdown_delay + config.limits.request_timeout + SHUTDOWN_SLACK;
     let shutdown = Shutdown::listen(longest).context("cannot listen for signals")?;
     let result = runtime.block_on(async {
+        let Some(checked) = shutdown.token().run_until_cancelled(check_overrides(&settings)).await else {
+            return Ok(());
+        };
+        checked?;
         let process = Process::with_settings(settings)?;
         process.run(shutdown.token()).await;
         Ok::<_, anyhow::Error>(())

@@ -13,6 +13,7 @@ mod etcd;
 mod harness;
 mod journal;
 mod kubelet;
+mod overrides;
 mod serving;
 mod storage;
 
