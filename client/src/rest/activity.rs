@@ -4,7 +4,7 @@
 //! overloaded server would stop every leader alike. So would an aggregated API, with any number of resources: only the watches of
 //! built-in kinds count. A forbidden watch counts neither way, because replicas share their rights.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use fairlead_api::gvk::GroupResource;
@@ -23,36 +23,37 @@ const CACHE_NOT_READY: &str = "storage is (re)initializing";
 pub struct Activity {
     /// Runs from a failure to connect until the next response.
     pub(crate) connecting: Stall,
-    /// Runs while watches fail for several built-in resources, and for more than half of those that are watched.
+    /// Runs while more than half of the watched built-in resources fail, unless the fault may be that of a single resource.
     pub(crate) watching: Stall,
     counts: Mutex<HashMap<GroupResource, Counts>>,
 }
 
-/// The watches of one resource, without those that are forbidden.
-#[derive(Debug, Default)]
-struct Counts {
-    watches: usize,
-    failing: usize,
-}
-
-/// How a watch's last attempt went.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How a watch's last attempt went. The worse outcomes are the greater ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
     Working,
+    /// With an error that may concern only its resource.
     Failing,
+    /// Without a response, or without being authenticated.
+    CutOff,
 }
+
+/// The number of a resource's watches with each outcome, without zeros.
+type Counts = BTreeMap<Outcome, usize>;
 
 impl Activity {
     /// Replaces the outcome of one watch; `None` is a watch that does not count.
     fn replace(&self, resource: &GroupResource, old: Option<Outcome>, new: Option<Outcome>) {
         let mut all = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         let counts = all.entry(resource.clone()).or_default();
-        counts.watches = counts.watches + usize::from(new.is_some()) - usize::from(old.is_some());
-        let is_failing = |outcome: Option<Outcome>| usize::from(outcome == Some(Outcome::Failing));
-        counts.failing = counts.failing + is_failing(new) - is_failing(old);
-        let watched = all.values().filter(|counts| counts.watches > 0).count();
-        let failing = all.values().filter(|counts| counts.failing > 0).count();
-        if failing > 1 && 2 * failing > watched { self.watching.begin() } else { self.watching.end() }
+        old.into_iter().for_each(|old| *counts.entry(old).or_default() -= 1);
+        new.into_iter().for_each(|new| *counts.entry(new).or_default() += 1);
+        counts.retain(|_, count| *count > 0);
+        // Each resource has one vote, which is that of its worst watch.
+        let votes = || all.values().filter_map(|counts| counts.keys().next_back().copied());
+        let failing = votes().filter(|vote| *vote != Outcome::Working).count();
+        let is_general = failing > 1 || votes().any(|vote| vote == Outcome::CutOff);
+        if is_general && 2 * failing > votes().count() { self.watching.begin() } else { self.watching.end() }
     }
 }
 
@@ -74,11 +75,7 @@ impl Reporter {
 
     /// Records the outcome of an attempt.
     pub(crate) fn report(&mut self, error: Option<&Error>) {
-        self.set(match error {
-            Some(error) if error.is_forbidden() => None,
-            Some(error) if is_particular(error) => Some(Outcome::Failing),
-            _ => Some(Outcome::Working),
-        });
+        self.set(error.map_or(Some(Outcome::Working), outcome));
     }
 
     fn set(&mut self, outcome: Option<Outcome>) {
@@ -95,15 +92,18 @@ impl Drop for Reporter {
     }
 }
 
-/// Whether the error may be particular to this process, or to the server that it reaches.
-fn is_particular(error: &Error) -> bool {
-    match error {
-        Error::Unreachable { .. } | Error::Unanswered { .. } | Error::Credentials { .. } => true,
+/// What an error says about this process, or about the server that it reaches.
+fn outcome(error: &Error) -> Option<Outcome> {
+    Some(match error {
+        Error::Unreachable { .. } | Error::Unanswered { .. } | Error::Credentials { .. } => Outcome::CutOff,
         Error::Refused(status) => match status.code {
-            401 | 502..=504 => true,
-            429 => status.message.contains(CACHE_NOT_READY),
-            _ => status.reason == Some(Reason::ServerTimeout),
+            401 => Outcome::CutOff,
+            403 => return None,
+            502..=504 => Outcome::Failing,
+            429 if status.message.contains(CACHE_NOT_READY) => Outcome::Failing,
+            _ if status.reason == Some(Reason::ServerTimeout) => Outcome::Failing,
+            _ => Outcome::Working,
         },
-        Error::Unreadable { .. } | Error::NotPermitted(_) => false,
-    }
+        Error::Unreadable { .. } | Error::NotPermitted(_) => Outcome::Working,
+    })
 }
