@@ -5,8 +5,7 @@
 //! [`super::Error`]). Does not: choose between members ([`super::endpoints`]).
 
 use std::future::Future;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -15,6 +14,7 @@ use fairlead_http::{Stream, grpc, resolve};
 use fairlead_proto::gather::Gather;
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response, Uri};
+use rustls::ClientConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
@@ -60,8 +60,41 @@ pub struct Channel {
     service: BoxCloneSyncService<Request<Body>, Response<Body>, BoxError>,
     token: Option<HeaderValue>,
     transfer: Option<Transfer>,
-    /// Set to have the next request open a new connection. Only a channel to an address has it.
-    is_left: Option<Arc<AtomicBool>>,
+    /// Only a channel to an address has it.
+    dialer: Option<Arc<Dialer>>,
+}
+
+/// A connection, with the TLS settings that it was made with.
+type Dialed = (Option<Arc<ClientConfig>>, Channel);
+
+/// Keeps the connection of a channel to an address.
+#[derive(Debug)]
+struct Dialer {
+    target: Target,
+    options: ConnectOptions,
+    current: Mutex<Dialed>,
+}
+
+impl Dialer {
+    fn channel(target: Target, options: ConnectOptions) -> Channel {
+        let dialer = Arc::new(Dialer { current: Mutex::new(target.dial(options)), target, options });
+        let used = Arc::clone(&dialer);
+        let service = tower::service_fn(move |request: Request<Body>| used.connection().oneshot(request));
+        Channel { service: BoxCloneSyncService::new(service), token: None, transfer: None, dialer: Some(dialer) }
+    }
+
+    fn current(&self) -> MutexGuard<'_, Dialed> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A new one if the TLS settings have changed.
+    fn connection(&self) -> Channel {
+        let (mut current, config) = (self.current(), self.target.tls.as_ref().map(Tls::config));
+        if current.0.as_ref().map(Arc::as_ptr) != config.as_ref().map(Arc::as_ptr) {
+            *current = self.target.dial(self.options);
+        }
+        current.1.clone()
+    }
 }
 
 impl Channel {
@@ -73,25 +106,7 @@ impl Channel {
     /// # Panics
     /// Outside a tokio runtime.
     pub fn to(endpoint: &str, tls: Option<&Tls>, options: ConnectOptions) -> Result<Self, Error> {
-        let target = Target::parse(endpoint, tls)?;
-        let tls = target.tls.clone();
-        let open = move || {
-            let target = target.clone();
-            Self::connector(target.origin(), options, move || target.clone().connect(options.timeout))
-        };
-        let is_left = Arc::new(AtomicBool::new(false));
-        let (current, left) = (Arc::new(Mutex::new((tls.as_ref().map(Tls::config), open()))), Arc::clone(&is_left));
-        let service = tower::service_fn(move |request: Request<Body>| {
-            let mut current = current.lock().unwrap_or_else(PoisonError::into_inner);
-            let config = tls.as_ref().map(Tls::config);
-            if left.swap(false, Ordering::AcqRel)
-                || current.0.as_ref().map(Arc::as_ptr) != config.as_ref().map(Arc::as_ptr)
-            {
-                *current = (config, open());
-            }
-            current.1.clone().oneshot(request)
-        });
-        Ok(Channel { service: BoxCloneSyncService::new(service), token: None, transfer: None, is_left: Some(is_left) })
+        Ok(Dialer::channel(Target::parse(endpoint, tls)?, options))
     }
 
     /// Over whatever `connect` makes: one half of a [`tokio::io::duplex`], a Unix socket, a stream with faults.
@@ -149,17 +164,29 @@ impl Channel {
         B::Error: Into<BoxError>,
     {
         let service = service.map_response(|response: Response<B>| response.map(Body::new)).map_err(Into::into);
-        Channel { service: BoxCloneSyncService::new(service), token: None, transfer: None, is_left: None }
+        Channel { service: BoxCloneSyncService::new(service), token: None, transfer: None, dialer: None }
     }
 
-    /// Sends later requests over a new connection. Open streams go on.
-    pub(super) fn reconnect(&self) {
-        self.is_left.iter().for_each(|is_left| is_left.store(true, Ordering::Release));
+    /// A channel to the same address, with a connection of its own.
+    pub(super) fn another(&self) -> Option<Channel> {
+        self.dialer.as_ref().map(|dialer| Dialer::channel(dialer.target.clone(), dialer.options))
+    }
+
+    pub(super) fn has_address(&self) -> bool {
+        self.dialer.is_some()
+    }
+
+    /// Sends later requests over the connection of `other`. Open streams go on.
+    pub(super) fn adopt(&self, other: &Channel) {
+        if let Some((own, other)) = self.dialer.as_ref().zip(other.dialer.as_ref()) {
+            let dialed = other.current().clone();
+            *own.current() = dialed;
+        }
     }
 
     /// The same connection, with this auth token in every request.
     pub(super) fn with_token(&self, token: Option<HeaderValue>) -> Self {
-        Channel { service: self.service.clone(), token, transfer: None, is_left: None }
+        Channel { service: self.service.clone(), token, transfer: None, dialer: None }
     }
 
     /// Reports the progress of its responses to `transfer`.
@@ -191,7 +218,7 @@ impl Service<Request<Body>> for Channel {
 }
 
 /// A member's address, taken apart.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 struct Target {
     host: String,
     port: u16,
@@ -218,6 +245,11 @@ impl Target {
         // An IPv6 host has brackets in a URL and none for the resolver or a certificate.
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
         Ok(Target { host, port, tls })
+    }
+
+    fn dial(&self, options: ConnectOptions) -> Dialed {
+        let (config, target) = (self.tls.as_ref().map(Tls::config), self.clone());
+        (config, Channel::connector(self.origin(), options, move || target.clone().connect(options.timeout)))
     }
 
     /// `:scheme` and `:authority` of each request.

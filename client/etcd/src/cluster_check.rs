@@ -49,7 +49,7 @@ pub(super) struct ClusterCheck {
 
 /// Records the endpoint's cluster, if it tells. The list of members needs no leader.
 async fn identify(endpoint: &Endpoint) -> Result<(), Error> {
-    let mut stub = ClusterClient::<Channel>::new(endpoint.channel.clone());
+    let (generation, mut stub) = (endpoint.generation(), ClusterClient::<Channel>::new(endpoint.channel.clone()));
     let (header, members) = match stub.member_list(pb::MemberListRequest::default()).await {
         Ok(list) => (list.get_ref().header, list.get_ref().members.len()),
         Err(status) => match Error::from_status(Effect::Read, &endpoint.name, status) {
@@ -61,10 +61,14 @@ async fn identify(endpoint: &Endpoint) -> Result<(), Error> {
                     Err(_) => (watch_header(endpoint).await, 0),
                 }
             }
-            error => return Err(error),
+            error => {
+                endpoint.set_identified(None);
+                return Err(error);
+            }
         },
     };
     *endpoint.cluster() = header.map(|header| Reported { id: header.cluster_id, members });
+    endpoint.set_identified(Some(generation));
     Ok(())
 }
 
@@ -133,16 +137,28 @@ impl ClusterCheck {
         Some(Box::pin(async move { *self.surveyed.get_or_init(|| survey).await }))
     }
 
-    /// Before a request to an endpoint that has failed: another process may have its address by now.
-    pub(super) fn confirm<'a>(&'a self, endpoint: &'a Endpoint, limit: Instant) -> BoxFuture<'a, Result<(), Error>> {
+    /// Whether a request has to [`ClusterCheck::confirm`] first. After a failure, another process may have the endpoint's address.
+    pub(super) fn needs_confirmation(&self, endpoint: &Endpoint) -> bool {
+        !endpoint.is_identified() || (endpoint.health() != Health::Serving && self.exclude_if_foreign(endpoint))
+    }
+
+    /// Asks for the endpoint's cluster, until `given_up`.
+    pub(super) fn confirm<'a>(
+        &'a self,
+        endpoint: &'a Endpoint,
+        given_up: BoxFuture<'a, ()>,
+    ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             let unreachable =
                 |reason: String| Error::Unreachable { endpoint: endpoint.name.clone(), source: reason.into() };
-            match timeout_at(limit, identify(endpoint)).await {
-                Ok(Ok(())) if self.exclude_if_foreign(endpoint) => Err(unreachable(FOREIGN.to_owned())),
-                Ok(Err(Error::Unanswered { message, .. })) => Err(unreachable(message)),
-                Ok(result) => result,
-                Err(_) => Err(unreachable("timed out waiting for its cluster id".to_owned())),
+            tokio::select! {
+                biased;
+                identified = identify(endpoint) => match identified {
+                    Ok(()) if self.exclude_if_foreign(endpoint) => Err(unreachable(FOREIGN.to_owned())),
+                    Err(Error::Unanswered { message, .. }) => Err(unreachable(message)),
+                    result => result,
+                },
+                () = given_up => Err(unreachable("timed out waiting for its cluster id".to_owned())),
             }
         })
     }

@@ -10,12 +10,15 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::channel::Channel;
 use super::cluster_check::{ClusterCheck, FirstCluster};
 use super::health::{Endpoint, Health};
 use super::probe;
+
+/// How often those who wait for an unresponsive member look for a better one.
+const BYPASS_POLL: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(crate) struct Endpoints {
@@ -48,6 +51,10 @@ impl Endpoints {
 
     pub(crate) fn len(&self) -> usize {
         self.all.len()
+    }
+
+    pub(crate) fn all(&self) -> &[Arc<Endpoint>] {
+        &self.all
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Endpoint> {
@@ -88,13 +95,19 @@ impl Endpoints {
         if self.all.len() == 1 {
             return std::future::pending().await;
         }
-        let is_bypassed = || endpoint.health() >= Health::Unresponsive && self.iter().any(Endpoint::is_prompt);
+        let is_unresponsive = || endpoint.health() >= Health::Unresponsive;
         let mut changes = self.changes.subscribe();
         loop {
-            changes.wait_for(|()| is_bypassed()).await.expect("the sender is ours");
-            if timeout(grace, changes.wait_for(|()| !is_bypassed())).await.is_err() {
+            changes.wait_for(|()| is_unresponsive()).await.map(drop).expect("the sender is ours");
+            if !self.iter().any(Endpoint::is_prompt) {
+                sleep(BYPASS_POLL).await;
+            } else if timeout(grace, changes.wait_for(|()| !is_unresponsive())).await.is_err() {
                 return;
             }
         }
+    }
+
+    pub(crate) fn has_serving_besides(&self, tried: &[&Arc<Endpoint>]) -> bool {
+        self.all.iter().any(|it| it.health() == Health::Serving && !tried.iter().any(|tried| Arc::ptr_eq(tried, it)))
     }
 }

@@ -4,7 +4,7 @@
 //! common requests. Any number of end-points, taken in turn:
 //!
 //! - of several members, one that fails or stops responding gets no requests until a probe succeeds, unless all are as bad;
-//! - a connection on which every request has failed for 3 s is replaced, in case the end-point is a load balancer;
+//! - a connection on which requests only fail or hang is replaced once a new one does better, as behind a load balancer;
 //! - a **read** that gets no answer is asked again of the next end-point;
 //! - a **write** is sent once. Only a connection that could not be made lets the next end-point have it. Errors tell
 //!   "refused" from "outcome unknown" ([`Error`]). [`Client::with_request_ids`] lets a Txn be sent again safely;
@@ -34,6 +34,7 @@
 //! Does not: cache, discover members.
 
 mod auth;
+mod call;
 mod channel;
 mod cluster_check;
 mod endpoints;
@@ -45,6 +46,7 @@ mod login;
 mod maintenance;
 mod members;
 mod probe;
+mod replacement;
 mod request_id;
 mod tls;
 mod trace_context;
@@ -52,12 +54,8 @@ mod transfer;
 mod watch;
 mod wrong_url;
 
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
-
-use tokio::time::{Instant, sleep_until, timeout_at};
-use tonic::{Code, Response, Status};
 
 pub use channel::{Channel, ConnectOptions};
 pub use cluster_check::FirstCluster;
@@ -69,23 +67,13 @@ pub use login::Credentials;
 pub use maintenance::SnapshotStream;
 pub use tls::{Identity, Tls, TlsOptions};
 pub use trace_context::with_traceparent;
-pub use watch::{Update, Watch, WatchOptions};
+pub use watch::{Update, Watch, WatchMonitor, WatchOptions};
 
 use endpoints::Endpoints;
-use error::Effect;
-use health::{Endpoint, Health};
-use login::{Login, Session};
+use health::Endpoint;
+use login::Login;
 use request_id::RequestIds;
 use transfer::Transfer;
-
-/// How long a write waits for a member that has failed a probe. It cannot be sent again, so a short pause should not fail it.
-const WRITE_GRACE: Duration = Duration::from_secs(2);
-/// How long a write with a request ID waits for the only endpoint to accept connections again, and how often it tries.
-const RESTART_WAIT_MAX: Duration = Duration::from_secs(3);
-const RESTART_POLL: Duration = Duration::from_millis(50);
-
-/// Tokens that one call may try. More than two, because each change of users or roles makes every JWT stale.
-const SESSIONS_MAX: usize = 4;
 
 /// How a client behaves.
 #[derive(Clone, Debug)]
@@ -120,6 +108,7 @@ pub struct Client {
     /// With stall timeouts: how long a healthy member may take to begin a response.
     patience: Option<Duration>,
     request_ids: Option<Arc<RequestIds>>,
+    has_watch_connections: bool,
 }
 
 impl Client {
@@ -151,7 +140,7 @@ impl Client {
         let none = || Error::Endpoint { endpoint: String::new(), reason: "no endpoint was specified".to_owned() };
         let endpoints = Endpoints::new(channels).ok_or_else(none)?;
         let (endpoints, options) = (Arc::new(endpoints), Arc::new(options));
-        Ok(Client { endpoints, options, login: None, patience: None, request_ids: None })
+        Ok(Client { endpoints, options, login: None, patience: None, request_ids: None, has_watch_connections: false })
     }
 
     /// Sends no requests to an endpoint that belongs to another cluster than most. The first request waits until a majority
@@ -161,11 +150,18 @@ impl Client {
         Client { endpoints: Arc::new(self.endpoints.with_cluster_check(first)), ..self }
     }
 
-    /// Lets a call outlast its time limits while its response is arriving. It fails once nothing has arrived for
-    /// [`Options::read_attempt_timeout`]. A member that passes its probes has at least `patience`, to scan a large range.
+    /// Lets a call outlast [`Options::request_timeout`] while its response is arriving. A read that has brought nothing for
+    /// [`Options::read_attempt_timeout`] goes on, and another member is asked beside it. A member that passes its probes has at
+    /// least `patience` before either, to scan a large range.
     #[must_use]
     pub fn with_stall_timeouts(self, patience: Duration) -> Client {
         Client { patience: Some(patience), ..self }
+    }
+
+    /// Opens watches on connections of their own, 32 on each, so that a server's limit on streams stops no request.
+    #[must_use]
+    pub fn with_watch_connections(self) -> Client {
+        Client { has_watch_connections: true, ..self }
     }
 
     /// Gives a read this long, at one endpoint and in all, so that a slow member's response is not given up.
@@ -177,20 +173,6 @@ impl Client {
 
     pub(crate) fn transfer(&self, endpoint: &Endpoint) -> Option<Transfer> {
         self.patience.map(|_| Transfer::new(&endpoint.bulk))
-    }
-
-    /// Returns when an attempt has run out of time.
-    async fn timed_out(&self, endpoint: &Endpoint, transfer: Option<&Transfer>, mut limit: Instant, deadline: Instant) {
-        let Some((transfer, patience)) = transfer.zip(self.patience) else { return sleep_until(limit).await };
-        let started = Instant::now();
-        loop {
-            transfer.stalled(limit, self.options.read_attempt_timeout, deadline).await;
-            // A lone member is not probed.
-            if started.elapsed() >= patience || (self.endpoints.len() > 1 && endpoint.health() != Health::Serving) {
-                return;
-            }
-            limit = Instant::now() + probe::QUIET;
-        }
     }
 
     /// The end-points' names, in order.
@@ -217,116 +199,6 @@ impl Client {
 
     pub(crate) fn endpoint_count(&self) -> usize {
         self.endpoints.len()
-    }
-
-    /// A unary call, or the opening of a server's stream.
-    pub(crate) async fn call<R, T, F, Sent>(&self, effect: Effect, request: R, send: F) -> Result<T, Error>
-    where
-        R: Clone,
-        F: Fn(Channel, R) -> Sent,
-        Sent: Future<Output = Result<Response<T>, Status>>,
-    {
-        let deadline = Instant::now() + self.options.request_timeout;
-        if let Some(survey) = self.endpoints.check.as_ref().and_then(|check| check.first_survey()) {
-            survey.await;
-        }
-        let mut sessions = 0;
-        loop {
-            sessions += 1;
-            // The request has not been sent yet, so even a write is known to have had no effect.
-            let late = |_| Error::no_answer_in_time(Effect::Read, "the login");
-            let session = timeout_at(deadline, self.session()).await.map_err(late)??;
-            match self.send(effect, &request, &send, &session, deadline).await {
-                Err(Error::Refused { message, .. })
-                    if session.discard_if_stale(&message) && sessions < SESSIONS_MAX => {}
-                result => return result,
-            }
-        }
-    }
-
-    /// Sends a request under one session, to as many endpoints as its effect allows.
-    async fn send<R, T, F, Sent>(
-        &self,
-        effect: Effect,
-        request: &R,
-        send: &F,
-        session: &Session,
-        deadline: Instant,
-    ) -> Result<T, Error>
-    where
-        R: Clone,
-        F: Fn(Channel, R) -> Sent,
-        Sent: Future<Output = Result<Response<T>, Status>>,
-    {
-        // A lone end-point is asked twice: its old connection may have broken unnoticed.
-        let attempts_max = self.endpoints.len().max(2);
-        // A write that has waited longer met an overloaded cluster, or one without a quorum.
-        let retry_until =
-            if effect == Effect::Repeatable { deadline - self.options.request_timeout / 2 } else { deadline };
-        let (mut tried, mut unknown) = (Vec::new(), None);
-        let restart_by = retry_until.min(Instant::now() + RESTART_WAIT_MAX);
-        let awaits_restart = |error: &Error| {
-            let is_lone = effect == Effect::Repeatable && self.endpoints.len() == 1;
-            is_lone && matches!(error, Error::Unreachable { .. }) && Instant::now() < restart_by
-        };
-        loop {
-            let attempts = tried.len() + 1;
-            let endpoint = self.endpoints.next_after(&tried);
-            if let Some(check) = self.endpoints.check.as_ref().filter(|_| endpoint.health() != Health::Serving) {
-                match check.confirm(endpoint, deadline.min(Instant::now() + self.options.read_attempt_timeout)).await {
-                    Ok(()) => {}
-                    Err(error) if awaits_restart(&error) => {
-                        tokio::time::sleep(RESTART_POLL).await;
-                        continue;
-                    }
-                    Err(error) if attempts == attempts_max || Instant::now() >= deadline => {
-                        return Err(error.after(unknown));
-                    }
-                    Err(_) => {
-                        tried.push(endpoint);
-                        continue;
-                    }
-                }
-            }
-            let limit = match effect {
-                Effect::Write | Effect::Repeatable => deadline,
-                Effect::Read => deadline.min(Instant::now() + self.options.read_attempt_timeout),
-            };
-            let is_last_try = effect == Effect::Write || attempts == attempts_max;
-            let grace = if is_last_try { WRITE_GRACE } else { Duration::ZERO };
-            let transfer = self.transfer(endpoint);
-            let channel = session.channel(&endpoint.channel).observed(transfer.clone());
-            let sent = tokio::select! {
-                biased;
-                sent = send(channel, request.clone()) => Some(sent),
-                () = self.timed_out(endpoint, transfer.as_ref(), limit, deadline) => None,
-                () = self.endpoints.abandoned(endpoint, grace) => None,
-            };
-            let error = match sent {
-                Some(Ok(response)) => {
-                    endpoint.answered();
-                    return Ok(response.into_inner());
-                }
-                Some(Err(status)) => Error::from_status(effect, &endpoint.name, status),
-                None => Error::no_answer_in_time(effect, &endpoint.name),
-            };
-            match &error {
-                Error::Refused { code, .. } if *code != Code::Unavailable => endpoint.answered(),
-                _ => endpoint.failed(),
-            }
-            if awaits_restart(&error) {
-                tokio::time::sleep(RESTART_POLL).await;
-                continue;
-            }
-            let until = if matches!(error, Error::Unreachable { .. }) { deadline } else { retry_until };
-            if !error.can_fail_over(effect) || attempts == attempts_max || Instant::now() >= until {
-                return Err(error.after(unknown));
-            }
-            tried.push(endpoint);
-            if error.is_outcome_unknown() {
-                unknown = Some(error);
-            }
-        }
     }
 }
 

@@ -4,8 +4,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use fairlead_proto::served::etcdserverpb as served;
 use fairlead_proto::served::etcdserverpb::kv_server::{Kv, KvServer};
+use tokio::time::Instant;
+use tonic::{Code, Response, Status};
 use tower::ServiceExt;
 
+use super::call::RESTART_WAIT_MAX;
 use super::*;
 
 /// What a member does with every request.
@@ -18,11 +21,14 @@ enum Member {
     IsUnreachable,
     /// As etcd does.
     RejectsIds,
+    /// Responds after so many seconds.
+    IsSlow(u64),
 }
 
 struct Fake {
     member: Member,
     received: Arc<AtomicUsize>,
+    passes_probes: bool,
 }
 
 impl Fake {
@@ -30,6 +36,10 @@ impl Fake {
         self.received.fetch_add(1, Ordering::Relaxed);
         match self.member {
             Member::Refuses(code, text) => Err(Status::new(code, text)),
+            Member::IsSlow(seconds) => {
+                tokio::time::sleep(Duration::from_secs(seconds)).await;
+                Ok(Response::new(T::default()))
+            }
             Member::IsSilent => std::future::pending().await,
             _ => Ok(Response::new(T::default())),
         }
@@ -44,8 +54,8 @@ impl Kv for Fake {
         &self,
         range: tonic::Request<served::RangeRequest>,
     ) -> Result<Response<served::RangeResponse>, Status> {
-        // Every member passes its probes: these tests are about single requests.
-        if range.get_ref().key == probe::KEY.as_bytes() {
+        // Most of these tests are about single requests.
+        if self.passes_probes && range.get_ref().key == probe::KEY.as_bytes() {
             let mut response = Response::new(served::RangeResponse::default());
             if range.metadata().contains_key("fairlead-ticket") {
                 response.metadata_mut().insert("fairlead-ticket", 1.into());
@@ -103,7 +113,7 @@ impl Cluster {
 }
 
 fn channel(member: Member, received: &Arc<AtomicUsize>) -> Channel {
-    let fake = KvServer::new(Fake { member, received: Arc::clone(received) });
+    let fake = KvServer::new(Fake { member, received: Arc::clone(received), passes_probes: true });
     match member {
         Member::IsUnreachable => {
             let refuse = || async { Err::<tokio::io::DuplexStream, _>(std::io::ErrorKind::ConnectionRefused.into()) };
@@ -267,26 +277,53 @@ async fn a_request_leaves_a_slow_member_only_for_one_that_is_not_slow() {
     }
 }
 
-#[tokio::test]
-async fn a_connection_that_only_fails_is_replaced() {
-    // A load balancer, whose first connection leads to a member without a leader.
+#[tokio::test(start_paused = true)]
+async fn with_stall_timeouts_a_slow_read_goes_on_while_another_member_is_asked() {
+    use Member::{Answers, IsSilent, IsSlow};
+    for (members, seconds, received) in [
+        (&[IsSlow(8)][..], 8, &[1][..]),
+        (&[IsSlow(8), IsSlow(8)], 8, &[1, 1]),
+        (&[IsSlow(8), Member::BreaksOff], 8, &[1, 1]),
+        (&[IsSilent, Answers], 3, &[1, 1]),
+    ] {
+        let (cluster, begun) = (Cluster::of(members), Instant::now());
+        cluster.client.clone().with_stall_timeouts(Duration::ZERO).range(kv::key("a")).await.unwrap();
+        assert_eq!((begun.elapsed().as_secs(), &cluster.received()[..]), (seconds, received));
+    }
+}
+
+/// A client of a load balancer whose first connection leads to `first`, and all others to `later`.
+async fn balanced(first: Member, later: Member) -> Client {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let client = Client::connect([listener.local_addr().unwrap().to_string()], Options::default()).unwrap();
-    let _balancer = fairlead_task::spawn(async move {
-        for member in [Member::Refuses(Code::Unavailable, "etcdserver: no leader"), Member::Answers] {
+    let options = Options { request_timeout: Duration::from_secs(60), ..Options::default() };
+    let client = Client::connect([listener.local_addr().unwrap().to_string()], options).unwrap();
+    fairlead_task::spawn(async move {
+        for member in std::iter::once(first).chain(std::iter::repeat(later)) {
             let (socket, _) = listener.accept().await.unwrap();
-            let fake = KvServer::new(Fake { member, received: Arc::default() });
+            let fake = KvServer::new(Fake { member, received: Arc::default(), passes_probes: false });
             let handler = fairlead_http::server::Handler::new(move |request| fake.clone().oneshot(request));
             fairlead_task::spawn(fairlead_http::server::Server::default().serve_http2(Box::new(socket), handler));
         }
     });
-    for _ in 0..3 {
+    client.with_stall_timeouts(Duration::ZERO)
+}
+
+#[tokio::test]
+async fn a_connection_is_replaced_only_by_one_that_does_better() {
+    let failing = async {
+        let client = balanced(Member::Refuses(Code::Unavailable, "etcdserver: no leader"), Member::Answers).await;
         client.range(kv::key("a")).await.unwrap_err();
-    }
-    tokio::time::pause();
-    tokio::time::advance(Duration::from_secs(3)).await;
-    tokio::time::resume();
-    // This failure is the last on that connection.
-    client.range(kv::key("a")).await.unwrap_err();
-    client.range(kv::key("a")).await.unwrap();
+        client.endpoint().replaced(0).await;
+        client.range(kv::key("a")).await.unwrap();
+    };
+    let hanging = async { balanced(Member::IsSilent, Member::Answers).await.range(kv::key("a")).await.unwrap() };
+    let slow = async |later| {
+        let client = balanced(Member::IsSlow(4), later).await;
+        for _ in 0..2 {
+            client.range(kv::key("a")).await.unwrap();
+        }
+        assert_eq!(client.endpoint().generation(), 0);
+    };
+    let all = async { tokio::join!(failing, hanging, slow(Member::IsSlow(3)), slow(Member::IsSilent)) };
+    tokio::time::timeout(Duration::from_secs(60), all).await.unwrap();
 }

@@ -7,7 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
 use fairlead_proto::etcd::etcdserverpb::kv_client::KvClient;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request};
@@ -15,7 +17,7 @@ use tonic::{Code, Request};
 use super::cluster_check::ClusterCheck;
 use super::error::{Effect, Error};
 use super::health::{Endpoint, Health};
-use super::{Channel, kv, pb};
+use super::{Channel, Client, kv, pb};
 
 /// Time without a response after which a serving member is probed.
 pub(super) const QUIET: Duration = Duration::from_millis(500);
@@ -54,6 +56,9 @@ pub(super) async fn run(endpoint: Arc<Endpoint>, check: Option<Arc<ClusterCheck>
             // Slow, but it has responded to other requests meanwhile.
             found = endpoint.health().min(Health::Failing);
         }
+        if found == Health::Unresponsive {
+            endpoint.suspect_connection();
+        }
         endpoint.set_health(found);
         match (found == Health::Serving, std::mem::replace(&mut is_reported, found != Health::Serving)) {
             (false, false) => tracing::warn!(endpoint = endpoint.name, health = ?found, "etcd member failed a probe"),
@@ -78,23 +83,82 @@ enum Read {
     Linearizable,
 }
 
-async fn probe(endpoint: &Endpoint, read: Read) -> Health {
-    let range = pb::RangeRequest { serializable: read == Read::Serializable, count_only: true, ..kv::key(KEY) };
-    let mut request = Request::new(range);
+async fn probe(endpoint: &Endpoint, kind: Read) -> Health {
+    match timeout(TIMEOUT, read(&endpoint.name, &endpoint.channel, kind)).await {
+        Ok(Health::Unresponsive) => {
+            endpoint.set_identified(None);
+            Health::Unresponsive
+        }
+        Ok(health) => {
+            endpoint.answered();
+            health
+        }
+        Err(_) => Health::Unresponsive,
+    }
+}
+
+/// Whether a linearizable read succeeds on this connection, however long that takes.
+pub(super) async fn serves(name: &str, channel: &Channel) -> bool {
+    read(name, channel, Read::Linearizable).await == Health::Serving
+}
+
+async fn read(name: &str, channel: &Channel, kind: Read) -> Health {
+    let range = pb::RangeRequest { serializable: kind == Read::Serializable, count_only: true, ..kv::key(KEY) };
+    let response = KvClient::<Channel>::new(channel.clone()).range(requiring_leader(range)).await;
+    judge(response.map(drop).map_err(|status| Error::from_status(Effect::Read, name, status)).as_ref().err())
+}
+
+fn requiring_leader<R>(message: R) -> Request<R> {
+    let mut request = Request::new(message);
     request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
-    let mut stub = KvClient::<Channel>::new(endpoint.channel.clone());
-    let health = match timeout(TIMEOUT, stub.range(request)).await {
-        Ok(Ok(_)) => Health::Serving,
-        Ok(Err(status)) => match Error::from_status(Effect::Read, &endpoint.name, status) {
-            Error::Refused { code: Code::Unavailable, .. } => Health::Failing,
-            // For example, this client may not read the key.
-            Error::Refused { .. } => Health::Serving,
-            _ => return Health::Unresponsive,
-        },
-        Err(_) => return Health::Unresponsive,
-    };
-    endpoint.answered();
-    health
+    request
+}
+
+fn judge(error: Option<&Error>) -> Health {
+    match error {
+        Some(Error::Refused { code: Code::Unavailable, .. }) => Health::Failing,
+        // For example, this client may not read the key.
+        None | Some(Error::Refused { .. }) => Health::Serving,
+        Some(_) => Health::Unresponsive,
+    }
+}
+
+impl Client {
+    /// Returns once any member responds and knows a leader, however long that takes. It asks for the list of members, which
+    /// unlike any read never waits for the member's disk.
+    ///
+    /// # Errors
+    /// When no member can be reached.
+    #[fairlead_task::compiled_once]
+    pub async fn until_member_has_leader(&self) -> Result<(), Error> {
+        let mut asking = FuturesUnordered::new();
+        for endpoint in self.endpoints.all() {
+            if endpoint.health() != Health::Foreign {
+                asking.push(until_leader(endpoint));
+            }
+        }
+        let mut result = Err(Error::no_answer_in_time(Effect::Read, "a member of the store"));
+        while result.is_err()
+            && let Some(next) = asking.next().await
+        {
+            result = next;
+        }
+        result
+    }
+}
+
+/// Its responses do not count for the member's health, since they show nothing of its reads.
+async fn until_leader(endpoint: &Endpoint) -> Result<(), Error> {
+    loop {
+        let request = requiring_leader(pb::MemberListRequest::default());
+        let response = ClusterClient::<Channel>::new(endpoint.channel.clone()).member_list(request).await;
+        let result = response.map(drop).map_err(|status| Error::from_status(Effect::Read, &endpoint.name, status));
+        match judge(result.as_ref().err()) {
+            Health::Serving => return Ok(()),
+            Health::Failing => sleep(RETRY_PAUSE).await,
+            _ => return result,
+        }
+    }
 }
 
 #[cfg(test)]

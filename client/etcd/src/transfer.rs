@@ -1,5 +1,6 @@
 //! Time limits that measure a lack of progress, so that a large response on a slow link is not taken for a dead member.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -37,19 +38,28 @@ pub(super) struct Transfer {
     response: Arrival,
     /// Of large messages on its connection, behind which the response may be queued.
     bulk: Arrival,
+    /// Counts the bytes of its own large messages.
+    bulk_bytes: Option<Arc<AtomicU64>>,
 }
 
 impl Transfer {
     pub(super) fn new(bulk: &Arrival) -> Transfer {
-        Transfer { response: Arrival::default(), bulk: bulk.clone() }
+        Transfer { response: Arrival::default(), bulk: bulk.clone(), bulk_bytes: None }
+    }
+
+    pub(super) fn counting(self, bulk_bytes: &Arc<AtomicU64>) -> Transfer {
+        Transfer { bulk_bytes: Some(Arc::clone(bulk_bytes)), ..self }
     }
 
     pub(super) fn observe(self, response: Response<Body>) -> Response<Body> {
         response.map(|body| {
             Body::new(body.map_frame(move |frame| {
                 self.response.record();
-                if frame.data_ref().is_some_and(|data| data.len() >= BULK_FRAME_BYTES) {
+                if let Some(data) = frame.data_ref().filter(|data| data.len() >= BULK_FRAME_BYTES) {
                     self.bulk.record();
+                    if let Some(bulk_bytes) = &self.bulk_bytes {
+                        bulk_bytes.fetch_add(data.len() as u64, Ordering::Relaxed);
+                    }
                 }
                 frame
             }))

@@ -11,17 +11,25 @@
 //! Does: nothing but when [`Watch::next`] is awaited, so a slow reader holds back the server and not this process'
 //! memory. Source: etcd `client/v3/watch.go` (what counts as progress), `server/etcdserver/api/v3rpc/watch.go`.
 
+mod connections;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::Stream;
+use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status, Streaming};
 
+use fairlead_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use fairlead_proto::etcd::etcdserverpb::watch_client::WatchClient;
+
+use connections::Connection;
+pub(crate) use connections::Connections;
+pub use connections::WatchMonitor;
 
 use super::error::{Effect, Error};
 use super::health::Endpoint;
@@ -32,8 +40,10 @@ use super::{Channel, Client, mvccpb, pb};
 
 /// Requests on a stream that the connection has not taken yet: the creation, and progress requests.
 const REQUESTS_BUFFERED_MAX: usize = 16;
-/// How long an end-point may take to create a watch before the next one is tried.
+/// How long an end-point may take to create a watch before the next one is tried. With stall timeouts it has as long as any call.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A proxy may lead each request on a connection to another member, so this many ask for the version of a stream's member.
+const VERSION_REQUESTS_MAX: usize = 32;
 /// First pause once every end-point has failed in a row; after [`QUICK_ROUNDS`] it doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(25);
 /// Together they outlast the election after a leader's crash.
@@ -124,11 +134,17 @@ pub struct Watch {
     created: u64,
     /// Whether the last attempt to create the watch was denied.
     was_denied: bool,
+    monitor: WatchMonitor,
 }
 
 #[derive(Debug)]
 struct OpenStream {
     endpoint: Arc<Endpoint>,
+    connection: Arc<Connection>,
+    /// The connection, with the stream's auth token.
+    channel: Channel,
+    /// Who serves it; 0 if a proxy does not tell.
+    member_id: u64,
     requests: mpsc::Sender<pb::WatchRequest>,
     responses: Streaming<pb::WatchResponse>,
     opened: Instant,
@@ -147,6 +163,7 @@ impl Client {
             failures: 0,
             created: 0,
             was_denied: false,
+            monitor: WatchMonitor::default(),
         }
     }
 }
@@ -221,6 +238,32 @@ impl Watch {
         self.next_revision = revision;
     }
 
+    /// Reports to `monitor` from the next stream on.
+    pub fn set_monitor(&mut self, monitor: WatchMonitor) {
+        self.monitor = monitor;
+    }
+
+    /// The version of the member that serves the open stream; `None` if there is none, or if only other members respond. It
+    /// waits as long as it takes, and is true of that stream only.
+    ///
+    /// # Errors
+    /// As for [`Client::status`].
+    pub fn member_version(&self) -> BoxFuture<'static, Result<Option<String>, Error>> {
+        let stream = self.stream.as_ref().map(|it| (it.endpoint.name.clone(), it.channel.clone(), it.member_id));
+        Box::pin(async move {
+            let Some((name, channel, member_id)) = stream else { return Ok(None) };
+            let mut stub = MaintenanceClient::<Channel>::new(channel);
+            for _ in 0..VERSION_REQUESTS_MAX {
+                let status = stub.status(pb::StatusRequest {}).await;
+                let status = status.map_err(|status| Error::from_status(Effect::Read, &name, status))?.into_inner();
+                if member_id == 0 || status.header.is_some_and(|header| header.member_id == member_id) {
+                    return Ok(Some(status.version));
+                }
+            }
+            Ok(None)
+        })
+    }
+
     /// How often the watch had to be created anew.
     #[must_use]
     pub fn resumes(&self) -> u64 {
@@ -249,11 +292,18 @@ impl Watch {
             Err(error) => return Err(error),
         };
         let endpoint = Arc::clone(self.client.endpoint());
-        let opening = timeout(CREATE_TIMEOUT, self.open_at(Arc::clone(&endpoint), &session));
+        let connection = match self.client.has_watch_connections {
+            true => endpoint.watch_connections.take(&endpoint.channel, endpoint.generation()),
+            false => Connection::new(endpoint.channel.clone(), endpoint.generation()),
+        };
+        self.monitor.opens(&endpoint, &connection);
+        let limit = self.client.patience.map_or(CREATE_TIMEOUT, |_| self.client.options.request_timeout);
+        let opening = timeout(limit, self.open_at(Arc::clone(&endpoint), Arc::clone(&connection), &session));
         let opened = tokio::select! {
             biased;
             opened = opening => opened.ok(),
             () = self.client.abandoned(&endpoint) => None,
+            () = endpoint.replaced(connection.generation) => None,
         };
         let (stream, first) =
             match opened.unwrap_or_else(|| Err(Status::unavailable("timed out opening the watch stream"))) {
@@ -262,7 +312,7 @@ impl Watch {
                     self.cut_off();
                     return Ok(());
                 }
-                Err(status) => return self.failed(&endpoint, status),
+                Err(status) => return self.failed(&endpoint, &connection, status),
             };
         endpoint.answered();
         if self.needs_login(&session, &first.cancel_reason) {
@@ -295,6 +345,7 @@ impl Watch {
     async fn open_at(
         &self,
         endpoint: Arc<Endpoint>,
+        connection: Arc<Connection>,
         session: &Session,
     ) -> Result<(OpenStream, pb::WatchResponse), Status> {
         let (requests, outgoing) = mpsc::channel(REQUESTS_BUFFERED_MAX);
@@ -305,11 +356,17 @@ impl Watch {
         if self.options.require_leader {
             request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
         }
-        let channel = session.channel(&endpoint.channel).observed(self.client.transfer(&endpoint));
-        let mut stub = WatchClient::<Channel>::new(channel).max_decoding_message_size(usize::MAX);
+        let channel = session.channel(&connection.channel);
+        let transfer = self.client.transfer(&endpoint).map(|transfer| transfer.counting(&self.monitor.bulk_bytes));
+        let mut stub =
+            WatchClient::<Channel>::new(channel.clone().observed(transfer)).max_decoding_message_size(usize::MAX);
         let mut responses = stub.watch(request).await?.into_inner();
         let first = responses.message().await?.ok_or_else(|| Status::unavailable("the watch stream was closed"))?;
-        Ok((OpenStream { endpoint, requests, responses, opened: Instant::now() }, first))
+        let member_id = first.header.map_or(0, |header| header.member_id);
+        Ok((
+            OpenStream { endpoint, connection, channel, member_id, requests, responses, opened: Instant::now() },
+            first,
+        ))
     }
 
     /// Like [`Watch::next`], but reads one response only and never opens a stream: `None` when the response has nothing to
@@ -323,16 +380,19 @@ impl Watch {
     #[fairlead_task::compiled_once]
     pub async fn receive(&mut self) -> Result<Option<Update>, Error> {
         let Some(stream) = &mut self.stream else { return Ok(None) };
-        let endpoint = Arc::clone(&stream.endpoint);
+        let (endpoint, connection) = (Arc::clone(&stream.endpoint), Arc::clone(&stream.connection));
         let message = tokio::select! {
             biased;
             message = stream.responses.message() => message,
             () = self.client.abandoned(&endpoint) => Err(Status::unavailable("the member is unresponsive")),
+            () = endpoint.replaced(connection.generation) => Err(Status::unavailable("the connection was replaced")),
         };
         match message {
             Ok(Some(response)) => self.accept(response),
-            Ok(None) => self.failed(&endpoint, Status::unavailable("the watch stream was closed")).map(|()| None),
-            Err(status) => self.failed(&endpoint, status).map(|()| None),
+            Ok(None) => {
+                self.failed(&endpoint, &connection, Status::unavailable("the watch stream was closed")).map(|()| None)
+            }
+            Err(status) => self.failed(&endpoint, &connection, status).map(|()| None),
         }
     }
 
@@ -369,7 +429,7 @@ impl Watch {
     }
 
     /// What a failed stream means: an error if it would fail anywhere, else another end-point.
-    fn failed(&mut self, endpoint: &Endpoint, status: Status) -> Result<(), Error> {
+    fn failed(&mut self, endpoint: &Endpoint, connection: &Connection, status: Status) -> Result<(), Error> {
         match status.code() {
             Code::InvalidArgument
             | Code::PermissionDenied
@@ -378,6 +438,7 @@ impl Watch {
             | Code::OutOfRange => self.end(Error::from_status(Effect::Read, &endpoint.name, status)),
             _ => {
                 tracing::debug!(endpoint = endpoint.name, %status, self.next_revision, "watch was cut off");
+                connection.avoid();
                 endpoint.failed();
                 self.cut_off();
                 Ok(())

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use futures::{StreamExt as _, stream};
+use futures::stream;
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
 use prost::Message;
@@ -13,12 +13,14 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::*;
-use crate::{Client, FirstCluster, Options, Update};
+use crate::{FirstCluster, Options, Update};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
     Healthy,
     Paused,
+    /// Its process has ended.
+    Dead,
     Leaderless,
     /// Serves local reads only, as when its disk hangs.
     Stuck,
@@ -41,14 +43,17 @@ impl Member {
     async fn serve(self: Arc<Self>, request: http::Request<Body>) -> Result<http::Response<Body>, Infallible> {
         let method = request.uri().path().rsplit('/').next().unwrap().to_owned();
         self.puts.fetch_add(usize::from(method == "Put"), Ordering::Relaxed);
-        let is_local = method == "Range" && {
-            let message = request.into_body().collect().await.unwrap().to_bytes();
-            pb::RangeRequest::decode(&message[5..]).unwrap().serializable
-        };
+        let needs_leader = request.headers().contains_key("hasleader");
+        let is_local = method == "MemberList"
+            || method == "Range" && {
+                let message = request.into_body().collect().await.unwrap().to_bytes();
+                pb::RangeRequest::decode(&message[5..]).unwrap().serializable
+            };
         let runs = |mode: &Mode| *mode != Mode::Paused && (*mode != Mode::Stuck || is_local);
         let mode = *self.mode.subscribe().wait_for(runs).await.unwrap();
         match mode {
-            Mode::Leaderless if method != "MemberList" => {
+            Mode::Dead => return Ok(Status::unavailable("there is no connection available").into_http()),
+            Mode::Leaderless if method != "MemberList" || needs_leader => {
                 return Ok(Status::unavailable("etcdserver: no leader").into_http());
             }
             Mode::Slow(delay) => sleep(delay).await,
@@ -122,7 +127,8 @@ async fn writes_reach_another_cluster_only_if_most_endpoints_belong_to_it() {
         let client = client.with_cluster_check(if has_run { FirstCluster::Any } else { FirstCluster::Majority });
         if has_run {
             puts(&members, &client, 3).await;
-            members.iter().for_each(|member| member.set(Mode::Paused));
+            // No other process can have a member's address while its connection lasts.
+            members.iter().for_each(|member| member.set(Mode::Dead));
             sleep(Duration::from_secs(3)).await;
         }
         let is_restored = modes.iter().filter(|mode| **mode == Mode::OfOtherCluster).count() > 1;
@@ -198,4 +204,47 @@ async fn cluster_that_is_too_slow_for_every_probe_still_gets_requests() {
     members.iter().for_each(|member| member.set(Mode::Slow(Duration::from_secs(5))));
     sleep(Duration::from_secs(10)).await;
     assert_eq!(puts(&members, &client, 6).await.iter().sum::<usize>(), 6);
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_that_slow_down_together_keep_their_watches_and_take_one_round_trip() {
+    for seconds in [2, 5, 9] {
+        let (members, client) = cluster().await;
+        let client = client.with_cluster_check(FirstCluster::Any).with_stall_timeouts(Duration::ZERO);
+        let mut watch = client.watch(kv::watch_key("a"));
+        watch.next().await.unwrap();
+        for _ in 0..3 {
+            puts(&members, &client, 1).await;
+            sleep(QUIET / 3).await;
+        }
+        members.iter().for_each(|member| member.set(Mode::Slow(Duration::from_secs(seconds))));
+        let requests = async {
+            for _ in 0..6 {
+                let begun = Instant::now();
+                client.range(kv::key("a")).await.unwrap();
+                puts(&members, &client, 1).await;
+                assert_eq!(begun.elapsed().as_secs(), 2 * seconds);
+            }
+        };
+        tokio::select! {
+            () = requests => {}
+            next = watch.receive() => panic!("the watch has left its member: {next:?}"),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn check_for_a_leader_needs_one_member_but_not_its_disk() {
+    use Mode::{Dead, Healthy, Leaderless, Paused, Stuck};
+    for (modes, expected) in [
+        ([Paused, Dead, Healthy], Some(true)),
+        ([Stuck; 3], Some(true)),
+        ([Dead; 3], Some(false)),
+        ([Paused, Dead, Leaderless], None),
+    ] {
+        let (members, client) = cluster().await;
+        members.iter().zip(modes).for_each(|(member, mode)| member.set(mode));
+        let result = timeout(TIMEOUT, client.until_member_has_leader()).await;
+        assert_eq!(result.ok().map(|result| result.is_ok()), expected, "{modes:?}");
+    }
 }
