@@ -12,6 +12,7 @@ use super::reload::{File, follow_together};
 use super::tasks::Tasks;
 use super::{Error, content, read};
 use crate::config::Etcd;
+use crate::storage::etcd::client_options;
 
 /// Returns a client that connects on first use. Without `login`, the store takes the certificate's common name for the user.
 pub(super) fn connect(config: &Etcd, login: Option<(String, PathBuf)>, tasks: &mut Tasks) -> Result<Client, Error> {
@@ -22,7 +23,7 @@ pub(super) fn connect(config: &Etcd, login: Option<(String, PathBuf)>, tasks: &m
         );
     }
     let tls = config.servers.iter().any(|server| is_https(server)).then(|| reloaded_tls(config, tasks)).transpose()?;
-    let client = Client::connect(config.servers.clone(), etcd::Options { tls, ..etcd::Options::default() })?;
+    let client = Client::connect(config.servers.clone(), etcd::Options { tls, ..client_options() })?;
     match login {
         Some((user, file)) => Ok(client.with_credentials(Credentials::new(user, password(&file)?))),
         None => Ok(client),

@@ -78,6 +78,24 @@ async fn watchers_get_past_undecodable_bytes_that_were_deleted() {
     assert!(matches!(seen, Change::All(all) if all.iter().any(|object| object.name() == "later")));
 }
 
+#[tokio::test(start_paused = true)]
+async fn internal_watch_resumes_within_a_second_of_an_outage() {
+    let server = Server::new();
+    let mut internal = server.stores.follow(&GroupResource::of("", "namespaces"));
+    internal.next().await;
+    for seconds in 40..45 {
+        server.memory.outage().begin();
+        let change = async {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            server.memory.outage().end();
+            let namespace = format!("{{metadata: {{name: after-{seconds}}}}}");
+            assert_eq!(server.yaml("POST /api/v1/namespaces", &namespace).await.code, 201);
+        };
+        let (seen, ()) = tokio::join!(tokio::time::timeout(Duration::from_secs(seconds + 1), internal.next()), change);
+        assert!(matches!(seen, Ok(Change::Set(_))), "after {seconds} s");
+    }
+}
+
 #[tokio::test]
 async fn watch_gets_410_at_a_deleted_object_that_the_webhook_rejects() {
     let setting = Setting::new().await;

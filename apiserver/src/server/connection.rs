@@ -27,6 +27,7 @@ use super::{Options, Tls, unread};
 use crate::authn::Peer;
 use crate::handler::Handler;
 use crate::metrics::Metrics;
+use crate::storage::OUTAGE_PATIENCE;
 use crate::websocket::{self, Messages};
 
 /// Pause after an accept that failed for want of something (open files), so as not to spin.
@@ -43,8 +44,6 @@ const FIRST_REQUEST_MAX: Duration = Duration::from_secs(32);
 const IDLE_MAX: Duration = Duration::from_secs(90);
 /// How long an idle connection may take to close in order, before it is dropped.
 const CLOSE_MAX: Duration = Duration::from_secs(5);
-/// How long an outage lasts before clients are sent elsewhere. An election in the store takes less.
-const OUTAGE_PATIENCE: Duration = Duration::from_secs(2);
 /// A younger connection is not sent away, which bounds the handshakes when no server is better off.
 const LIFE_MIN: Duration = Duration::from_secs(5);
 /// Header fields of an HTTP/1.1 request. hyper reserves space for as many on each request.
@@ -204,6 +203,7 @@ impl Serving {
             tokio::select! {
                 () = self.closed.cancelled() => IDLE_MAX,
                 () = leave.cancelled() => IDLE_MAX,
+                // Only when the watches end anyway, since some clients fail at a GOAWAY.
                 () = async { tokio::time::sleep(LIFE_MIN).await; self.outage.exceeds(OUTAGE_PATIENCE).await } => IDLE_MAX,
                 () = activity.timed_out(FIRST_REQUEST_MAX, IDLE_MAX) => CLOSE_MAX,
             }

@@ -63,7 +63,7 @@ pub async fn serve(
     serve_with_outage(listener, tls, handler, options, metrics, draining, Stall::default()).await;
 }
 
-/// Like [`serve`]. During an `outage` it asks clients to connect again, so that a load balancer can lead them elsewhere.
+/// Like [`serve`]. When an `outage` ends the watches, it asks clients to connect again, so that a load balancer can lead them elsewhere.
 pub(crate) async fn serve_with_outage(
     listener: TcpListener,
     tls: Tls,

@@ -302,7 +302,15 @@ async fn long_outage_sends_clients_elsewhere_after_their_requests() {
     skip(10).await;
     idle.send_request(get("/")).await.unwrap();
     world.outage.begin();
-    skip(3).await;
+    skip(8).await;
+    // The second of these would follow a GOAWAY.
+    for _ in 0..2 {
+        idle.send_request(get("/")).await.unwrap();
+    }
+    world.outage.end();
+    assert!(!idle_connection.is_finished());
+    world.outage.begin();
+    skip(12).await;
     tokio::time::timeout(Duration::from_secs(30), idle_connection).await.unwrap().unwrap().unwrap();
     world.handler.go_on.notify_one();
     assert_eq!(slow.await.unwrap().unwrap().status(), 200);

@@ -402,7 +402,8 @@ impl Stores {
         };
         let is_event = kind.group.is_empty() && kind.kind == "Event";
         let is_service = kind.group.is_empty() && kind.kind == "Service";
-        let direct = Direct::sharing(backend, Arc::new(codec.clone()), Arc::clone(&self.backlogs));
+        let direct =
+            Direct::sharing(backend, Arc::new(codec.clone()), Arc::clone(&self.backlogs)).of_collection(&collection);
         let end = self.shutdown.child_token();
         let is_uncached = self.uncached.get().is_some_and(|uncached| match uncached {
             Uncached::Only(resources) => resources.contains(&lies_as),

@@ -217,6 +217,8 @@ impl Follower for Following {
                 match self.begin().await {
                     Ok(Some(change)) => return change,
                     Ok(None) => continue,
+                    // The store is away. Asking again costs it nothing, and the first change after its return must not wait.
+                    Err(status) if status.code == 429 => sleep(PAUSE_MIN).await,
                     Err(status) => self.wait(&status).await,
                 }
                 continue;

@@ -87,6 +87,10 @@ impl Storage for Writing<'_> {
         if self.terms.dry_run { Ok(()) } else { self.storage.compact(revision).await }
     }
 
+    fn last_written(&self, key: &Key) -> Option<Arc<storage::Object>> {
+        self.storage.last_written(key)
+    }
+
     fn codec(&self) -> &dyn Codec {
         self.storage.codec()
     }

@@ -11,7 +11,6 @@
 //! watchers. Source: apiserver `storage/cacher/cacher.go` (`startCaching`), client-go `tools/cache/reflector.go`.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fairlead_client::planted::{self, Bug};
@@ -30,8 +29,6 @@ use crate::storage::backend::{BackendWatch, RawChange, Update};
 use crate::storage::restore::Restore;
 use crate::storage::{Codec, Decoded, Error, Revision, current};
 
-/// How often a store whose progress is not trusted is asked for its version again.
-const TRUST_INTERVAL: Duration = Duration::from_secs(30);
 /// First pause after the store could not be asked; it doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -97,20 +94,23 @@ impl Feed {
         }
     }
 
-    /// Asks until the store's progress is trusted: at first a member may be down, so that its version is not known.
+    /// Has the store asked for its progress whenever the stream's member may have come to be trusted. Never returns.
     async fn learn_trust(&self) {
-        while !self.shared.backend().is_progress_trusted().await {
-            sleep(TRUST_INTERVAL).await;
-        }
-        self.shared.trust_progress();
-        std::future::pending().await
+        let stream = &self.shared.currency().stream;
+        let mut changes = stream.state.is_trusted.subscribe();
+        let nudging = async {
+            while changes.changed().await.is_ok() {
+                self.shared.freshness().nudge();
+            }
+        };
+        tokio::join!(stream.assume_trust(self.shared.backend()), nudging);
     }
 
     /// Ends the watches before another load, so that they do not wait for it. Their clients resume on a replay, or list again.
     fn suspend(&self) {
         let cache = self.shared.cache_mut();
         self.shared.set_reloading(true);
-        self.shared.currency().stream.end();
+        self.shared.currency().stream.opening.end();
         let end = if self.shared.is_stale() { self.shared.restores().expired(cache.revision()) } else { Error::Ended };
         self.shared.outlets().end_all(&end);
     }
@@ -159,7 +159,7 @@ impl Feed {
                     false => continue,
                 },
                 update = self.step(&mut watch, &mut progress) => update,
-                () = self.shared.currency().reopen.notified() => {
+                () = self.shared.currency().stream.reopen.notified() => {
                     tracing::warn!(collection = %self.shared.collection().prefix(), "the store's watch is silent although the store responds; opening another");
                     let from = self.shared.cache().revision().next();
                     watch = self.open(from);
@@ -194,7 +194,7 @@ impl Feed {
     fn open(&self, from: Revision) -> Box<dyn BackendWatch> {
         let mut watch = self.shared.backend().watch(&self.shared.collection().everything(), from);
         watch.omit_previous();
-        watch.report_to(self.shared.currency().stream.clone());
+        self.shared.currency().stream.attach(&mut *watch);
         watch
     }
 
@@ -231,7 +231,7 @@ impl Feed {
                 self.shared.cache_mut().apply(incoming)
             }
             Update::Progress(revision) => {
-                self.shared.currency().has_got_progress.store(true, Ordering::Relaxed);
+                self.shared.currency().stream.got_progress();
                 if self.shared.is_progress_trusted() {
                     self.shared.cache_mut().progress(revision);
                 }

@@ -125,6 +125,7 @@ async fn follow(
     sleep(FOLLOW_INTERVAL).await;
     let mut watch = shared.backend().watch(&shared.collection().everything(), position.borrow().next());
     watch.omit_previous();
+    watch.report_state(shared.currency().stream.state.clone());
     loop {
         let reached = match timeout(FOLLOW_INTERVAL, watch.next()).await {
             Ok(Ok(Update::Changes(raws))) => {

@@ -127,7 +127,7 @@ impl Cacher {
         collection: Collection,
         config: Config,
     ) -> (Self, Feed) {
-        Cacher::over(Direct::new(backend, codec), collection, config)
+        Cacher::over(Direct::new(backend, codec).of_collection(&collection), collection, config)
     }
 
     /// Like [`Cacher::new`], on top of uncached storage.
@@ -238,6 +238,13 @@ impl Storage for Cacher {
 
     fn is_stalled(&self) -> bool {
         self.shared.currency().is_stalled()
+    }
+
+    fn last_written(&self, key: &Key) -> Option<Arc<Object>> {
+        self.shared
+            .written()
+            .get(key)
+            .filter(|object| self.is_ready() && object.revision > self.shared.freshness().cached())
     }
 
     fn codec(&self) -> &dyn Codec {

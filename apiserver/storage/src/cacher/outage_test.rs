@@ -12,6 +12,7 @@ use super::*;
 use crate::storage::backend::{BackendWatch, Range, Ranged, Update};
 use crate::storage::conformance::{ThingCodec, thing};
 use crate::storage::memory::Memory;
+use crate::storage::update::{self, Intent, Preconditions};
 use crate::storage::{Event, Record, WatchFrom};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -258,13 +259,13 @@ async fn streamed_list_without_progress_gets_bookmarks_at_its_position() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn uncached_watch_ends_after_three_seconds_and_new_ones_are_rejected() {
+async fn uncached_watch_ends_with_the_cached_ones_and_new_ones_are_rejected() {
     let setting = Setting::new(Memory::default()).await;
     let direct = setting.cacher.shared.direct();
     let (mut watch, cut) = (direct.watch(setting.options()).await.unwrap(), Instant::now());
     setting.set(Link::Down);
     assert!(matches!(watch.next().await, Err(Error::Ended)));
-    assert_eq!(cut.elapsed().as_secs(), 3);
+    assert_eq!(cut.elapsed().as_secs(), 12);
     assert!(matches!(direct.watch(setting.options()).await, Err(Error::NotReady { .. })));
 }
 
@@ -278,4 +279,21 @@ async fn last_bookmark_has_the_revision_of_the_store() {
     let last = futures::FutureExt::now_or_never(watch.next()).unwrap().unwrap();
     assert_eq!(last, Event::Bookmark { revision, initial_events_end: false });
     assert!(timeout(SECOND, plain.next()).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn update_of_an_own_write_needs_no_read_though_the_stream_is_late() {
+    let setting = Setting::new(Memory::default()).await;
+    setting.set(Link::SilentBefore(usize::MAX));
+    let key = setting.collection.object(Some("ns"), "a").unwrap();
+    let mut revision = update::create(&setting.cacher, &key, thing("ns", "a", "", 0), None).await.unwrap().revision;
+    let reads = setting.remote.store.ranges();
+    for number in 1..4 {
+        let preconditions = Preconditions { revision: Some(revision), ..Preconditions::default() };
+        let change =
+            |_: Option<&Arc<Object>>| Ok::<_, Error>(Intent::Put { value: thing("ns", "a", "", number), ttl: None });
+        revision =
+            update::guaranteed_update(&setting.cacher, &key, &preconditions, change).await.unwrap().object.revision;
+    }
+    assert_eq!(setting.remote.store.ranges(), reads);
 }

@@ -41,7 +41,6 @@ pub(crate) struct Shared {
     currency: Currency,
     /// Everything up to this revision lies in the watchers' buffers.
     dispatched: watch::Sender<Revision>,
-    is_progress_trusted: AtomicBool,
     /// Whether the state is old and follows no changes, until the next load ends.
     is_reloading: AtomicBool,
     replays: Replays,
@@ -65,7 +64,6 @@ impl Shared {
             freshness: Arc::new(Freshness::new()),
             currency: Currency::new(),
             dispatched: watch::channel(Revision::ZERO).0,
-            is_progress_trusted: AtomicBool::new(false),
             is_reloading: AtomicBool::new(false),
             replays: Replays::default(),
             scans: Semaphore::new(SCANS_MAX),
@@ -184,13 +182,7 @@ impl Shared {
     }
 
     pub(crate) fn is_progress_trusted(&self) -> bool {
-        self.is_progress_trusted.load(Ordering::Relaxed)
-    }
-
-    /// From now on the store is asked for its progress.
-    pub(crate) fn trust_progress(&self) {
-        self.is_progress_trusted.store(true, Ordering::Relaxed);
-        self.freshness.nudge();
+        self.currency.stream.is_progress_trusted()
     }
 
     /// How often the resource was listed from the store.

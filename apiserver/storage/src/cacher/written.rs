@@ -29,6 +29,10 @@ impl Written {
         waiting.insert(object.key.clone(), Arc::clone(object));
     }
 
+    pub(super) fn get(&self, key: &Key) -> Option<Arc<Object>> {
+        self.waiting().get(key).cloned()
+    }
+
     /// Forgets all objects: after a restore their revisions belong to other changes.
     pub(super) fn clear(&self) {
         self.waiting().clear();

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use fairlead_stall::Stall;
 use tokio::time::Instant;
 
+pub use super::stream::StreamState;
 use super::{Error, Key, Record, Restores, Revision, Scope};
 
 /// A range of keys.
@@ -103,6 +104,14 @@ pub struct RawChange {
     pub created: bool,
 }
 
+impl RawChange {
+    /// The memory that it holds, about.
+    pub(super) fn bytes(&self) -> usize {
+        let previous = self.previous.as_ref().map_or(0, |record| record.value.len());
+        size_of::<RawChange>() + self.key.as_str().len() + self.value.as_ref().map_or(0, Bytes::len) + previous
+    }
+}
+
 /// What a store's watch delivers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Update {
@@ -172,6 +181,7 @@ pub trait Backend: fmt::Debug + Send + Sync {
     async fn compact(&self, revision: Revision) -> Result<(), Error>;
 
     /// Whether a watch's progress can be believed; some releases of etcd report it before the events that it covers.
+    /// What a watch [reports](BackendWatch::report_state) of its own stream takes precedence.
     async fn is_progress_trusted(&self) -> bool;
 
     /// The restores from a backup that this backend notices; by default none. A backend that wraps another passes them on.
@@ -188,7 +198,8 @@ pub trait Backend: fmt::Debug + Send + Sync {
         Ok(Probed { revision: self.revision().await?, sent })
     }
 
-    /// Runs while [probes](Backend::probe) fail or are slow; by default never. A backend that wraps another passes it on.
+    /// Runs while [probes](Backend::probe) fail or are slow, and starts again at any other response; by default never.
+    /// A backend that wraps another passes it on.
     fn outage(&self) -> Stall {
         Stall::default()
     }
@@ -214,6 +225,11 @@ pub trait BackendWatch: Send {
     /// Has `stall` run whenever the watch is without a stream to the store.
     fn report_to(&mut self, stall: Stall) {
         let _ = stall;
+    }
+
+    /// Keeps `state` up to date for each stream that it opens. A watch that wraps another passes it on.
+    fn report_state(&mut self, state: StreamState) {
+        let _ = state;
     }
 
     /// Asks for an [`Update::Progress`]. It may not come while changes are on their way, or when the connection is lost.

@@ -21,23 +21,16 @@ pub(super) enum Item {
     /// Part of the initial state.
     Initial(Event),
     Update(Update),
-    /// The store's stream was closed after the previous item.
+    /// The reader has stopped after the previous item.
     Paused,
     Failed(Error),
 }
 
 impl Item {
     fn bytes(&self) -> usize {
-        let of_change = |change: &RawChange| {
-            let previous = change.previous.as_ref().map_or(0, |record| record.value.len());
-            size_of::<RawChange>()
-                + change.key.as_str().len()
-                + change.value.as_ref().map_or(0, bytes::Bytes::len)
-                + previous
-        };
         let held = match self {
             Item::Initial(Event::Added(object)) => object.bytes(),
-            Item::Update(Update::Changes(changes)) => changes.iter().map(of_change).sum(),
+            Item::Update(Update::Changes(changes)) => changes.iter().map(RawChange::bytes).sum(),
             _ => 0,
         };
         size_of::<Item>() + held

@@ -11,7 +11,9 @@ use fairlead_stall::Stall;
 use prometheus::{Histogram, IntCounter, IntGauge};
 use tokio::time::Instant;
 
-use super::backend::{Backend, BackendWatch, Latest, Probed, Range, Ranged, Swapped, Unchanged, Update, Write};
+use super::backend::{
+    Backend, BackendWatch, Latest, Probed, Range, Ranged, StreamState, Swapped, Unchanged, Update, Write,
+};
 use super::{Error, Key, Record, Restores, Revision, Scope};
 use crate::metrics;
 
@@ -170,6 +172,10 @@ impl BackendWatch for CountedWatch {
 
     fn report_to(&mut self, stall: Stall) {
         self.watch.report_to(stall);
+    }
+
+    fn report_state(&mut self, state: StreamState) {
+        self.watch.report_state(state);
     }
 
     async fn request_progress(&mut self) -> Result<(), Error> {

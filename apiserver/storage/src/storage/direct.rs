@@ -1,8 +1,7 @@
-//! Storage without a cache: every call asks the store, every watch is one of the store's.
+//! Storage without a cache: every call asks the store, and watchers [share a watch](super::shared_watch) of it.
 //!
 //! For resources that are not worth a cache, for reads that must be exact, and below the cacher.
-//! A watch's bookmarks are what the store says of its progress, so on a store whose progress cannot be trusted there is only
-//! the one that ends the initial state.
+//! A watch's bookmarks are what the store says of its progress, or else repeat the watch's position.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,12 +11,13 @@ use async_trait::async_trait;
 use super::backend::Update;
 use super::bookmark::{self, Bookmarks};
 use super::page_size::PageSize;
-use super::read_ahead::{Next, ReadAhead, Source};
+use super::read_ahead::{Next, ReadAhead};
 use super::restore::expire_in_stream;
+use super::shared_watch::{Interest, SharedWatch};
 use super::{
-    At, Backend, Backlogs, Change, Codec, Decoded, Error, Event, Key, List, ListOptions, Object, Predicate, Read,
-    Record, Restores, Revision, Scope, Storage, Swapped, Unchanged, Watch, WatchFrom, WatchOptions, Write, decode,
-    paging,
+    At, Backend, Backlogs, Change, Codec, Collection, Decoded, Error, Event, Key, List, ListOptions, Object, Predicate,
+    Read, Record, Restores, Revision, Scope, Storage, Swapped, Unchanged, Watch, WatchFrom, WatchOptions, Write,
+    decode, paging,
 };
 
 /// Storage of one resource, straight from the store.
@@ -28,6 +28,7 @@ pub struct Direct {
     restores: Restores,
     backlogs: Arc<Backlogs>,
     page_size: Arc<PageSize>,
+    shared_watch: Arc<SharedWatch>,
 }
 
 impl Direct {
@@ -40,11 +41,19 @@ impl Direct {
     /// Like [`Direct::new`], with one bound on memory for its watchers and all others that use `backlogs`.
     #[doc(hidden)]
     pub fn sharing(backend: Arc<dyn Backend>, codec: Arc<dyn Codec>, backlogs: Arc<Backlogs>) -> Self {
-        Direct { restores: backend.restores(), backend, codec, backlogs, page_size: Arc::default() }
+        let shared_watch = SharedWatch::new(Arc::clone(&backend), None);
+        Direct { restores: backend.restores(), backend, codec, backlogs, page_size: Arc::default(), shared_watch }
     }
 
-    pub(crate) fn shared_backend(&self) -> Arc<dyn Backend> {
-        Arc::clone(&self.backend)
+    /// Has all watchers share one watch of this collection, which must contain their scopes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_collection(self, collection: &Collection) -> Self {
+        Direct { shared_watch: SharedWatch::new(Arc::clone(&self.backend), Some(collection.everything())), ..self }
+    }
+
+    pub(super) fn shared_watch(&self) -> &Arc<SharedWatch> {
+        &self.shared_watch
     }
 
     pub(crate) fn restores(&self) -> &Restores {
@@ -136,25 +145,21 @@ impl Direct {
     }
 
     async fn open_watch(&self, options: WatchOptions) -> Result<Box<dyn Watch>, Error> {
-        super::outage::admit(&*self.backend, &options.scope).await?;
+        super::outage::admit(&*self.backend, &options.scope)?;
         let (restore, mut initial) = (self.restores.latest(), Vec::new());
-        let mut start = Revision::ZERO;
+        let mut claimed = Revision::ZERO;
         let after = match options.from {
             WatchFrom::After(after) if !options.initial_events => {
                 self.restores.check_resumable(&*self.backend, after, Revision::ZERO).await?;
-                start = after;
+                claimed = after;
                 after
             }
             _ => self.initial(&options, &mut initial).await?,
         };
-        let is_marked = options.bookmarks && self.backend.is_progress_trusted().await;
-        let (backend, scope) = (self.shared_backend(), options.scope);
-        let source = Source { backend, scope, restore, is_progress_trusted: is_marked };
+        let interest = Interest { scope: options.scope, restore, claimed };
         Ok(Box::new(DirectWatch {
-            changes: ReadAhead::new(source, &self.backlogs, initial, after),
+            changes: ReadAhead::new(self.shared_watch(), interest, &self.backlogs, initial, after),
             bookmarks: options.bookmarks.then(|| Bookmarks::new(options.deadline)),
-            is_marked,
-            start,
             predicate: options.predicate,
             codec: Arc::clone(&self.codec),
             ready: VecDeque::new(),
@@ -186,10 +191,6 @@ struct DirectWatch {
     codec: Arc<dyn Codec>,
     /// `None` when none are wanted.
     bookmarks: Option<Bookmarks>,
-    /// Whether the store's progress makes the bookmarks. Otherwise they repeat the watch's position.
-    is_marked: bool,
-    /// The revision that the client resumes after, which the store may not have reached. No bookmark repeats it.
-    start: Revision,
     /// What has come and was not taken yet.
     ready: VecDeque<(Event, Option<Arc<Object>>)>,
     is_in_initial_state: bool,
@@ -217,12 +218,8 @@ impl Watch for DirectWatch {
                     Next::Update(update) => self.take(update)?,
                 },
                 () = bookmark::due(self.bookmarks.as_mut()) => {
-                    if self.is_marked {
-                        // The answer is the bookmark.
-                        self.changes.request_progress();
-                    } else if let Some(revision) = self.changes.position().filter(|position| *position > self.start) {
-                        self.take(Update::Progress(revision))?;
-                    }
+                    // The answer is the bookmark.
+                    self.changes.request_progress();
                     self.bookmarks.iter_mut().for_each(Bookmarks::sent);
                 }
             }
@@ -244,10 +241,9 @@ impl DirectWatch {
                     self.ready.extend(event.map(|event| (event, change.replaced())));
                 }
             }
-            Update::Progress(revision) if self.bookmarks.is_some() => {
+            Update::Progress(revision) => {
                 self.ready.push_back((Event::Bookmark { revision, initial_events_end: false }, None));
             }
-            Update::Progress(_) => {}
         }
         Ok(())
     }

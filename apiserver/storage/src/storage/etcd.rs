@@ -12,7 +12,8 @@ mod slow_test;
 mod timeline;
 mod watch;
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -34,7 +35,6 @@ use timeline::Timeline;
 use watch::EtcdWatch;
 
 /// etcd's words, which are part of its contract.
-const PERMISSION_DENIED: &str = "etcdserver: permission denied";
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 const FUTURE: &str = "etcdserver: mvcc: required revision is a future revision";
 const TOO_LARGE: &str = "etcdserver: request is too large";
@@ -43,6 +43,18 @@ const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
 
 /// How long a healthy member may take to scan a range, before it begins its response.
 const SCAN_PATIENCE: Duration = Duration::from_secs(60);
+
+/// How long a request, a ping or a handshake may take: a little more than the outage that ends all watches.
+const RESPONSE_TIME_MAX: Duration = Duration::from_secs(15);
+
+/// The options for a client that gives up nothing on a store that is only slow.
+#[doc(hidden)]
+#[must_use]
+pub fn client_options() -> etcd::Options {
+    let (timeout, defaults) = (RESPONSE_TIME_MAX, etcd::Options::default());
+    let connect = etcd::ConnectOptions { timeout, keep_alive_timeout: timeout, ..defaults.connect };
+    etcd::Options { connect, request_timeout: timeout, ..defaults }
+}
 
 /// An etcd v3 store.
 #[derive(Debug)]
@@ -53,8 +65,8 @@ pub struct Etcd {
     leases: Mutex<LeasePool>,
     /// Who asks when a key was last changed.
     rounds: Rounds<Bytes, Latest>,
-    /// What the members' versions say of progress, once all have been asked.
-    is_progress_trusted: OnceLock<bool>,
+    /// Whether any watch has got progress.
+    has_got_progress: Arc<AtomicBool>,
     timeline: Arc<Timeline>,
     contact: Contact,
     /// A key that no object has, which is read to learn the store's revision.
@@ -65,13 +77,13 @@ impl Etcd {
     /// The store behind this client.
     #[must_use]
     pub fn new(client: Client) -> Self {
-        let client = client.with_request_ids();
+        let client = client.with_request_ids().with_watch_connections();
         Etcd {
             scanning: client.clone().with_stall_timeouts(SCAN_PATIENCE),
             client: client.with_stall_timeouts(Duration::ZERO),
             leases: Mutex::default(),
             rounds: Rounds::default(),
-            is_progress_trusted: OnceLock::new(),
+            has_got_progress: Arc::default(),
             timeline: Arc::default(),
             contact: Contact::default(),
             absent: Key::new("\0"),
@@ -240,7 +252,7 @@ impl Backend for Etcd {
     }
 
     fn watch(&self, scope: &Scope, from: Revision) -> Box<dyn BackendWatch> {
-        Box::new(EtcdWatch::new(&self.client, &self.timeline, scope, from))
+        Box::new(EtcdWatch::new(&self.client, &self.timeline, &self.has_got_progress, scope, from))
     }
 
     async fn revision(&self) -> Result<Revision, Error> {
@@ -257,43 +269,9 @@ impl Backend for Etcd {
         }
     }
 
+    /// As any one member has it. A watch asks the member of each of its streams, and gets no progress from one that is too old.
     async fn is_progress_trusted(&self) -> bool {
-        if let Some(known) = self.is_progress_trusted.get() {
-            return *known;
-        }
-        for endpoint in self.client.endpoints() {
-            let only = self.client.only(endpoint).expect("it is one of the client's");
-            match only.status().await {
-                Ok(status) if reports_progress_in_order(&status.version) => {}
-                Ok(status) => {
-                    // All caches ask at once when the apiserver starts; one line is enough.
-                    if self.is_progress_trusted.set(false).is_ok() {
-                        tracing::info!(
-                            endpoint,
-                            status.version,
-                            "this etcd version's progress notifications are unreliable; consistent reads bypass the watch cache"
-                        );
-                    }
-                    return false;
-                }
-                // Some releases of etcd report their status only to root, and asking again would not change that.
-                Err(error) if error.message() == PERMISSION_DENIED => {
-                    if self.is_progress_trusted.set(false).is_ok() {
-                        tracing::info!(
-                            endpoint,
-                            "permission denied to read the store's version; consistent reads bypass the watch cache"
-                        );
-                    }
-                    return false;
-                }
-                // It may be of any version: asked again next time.
-                Err(error) => {
-                    tracing::warn!(endpoint, %error, "failed to read a store member's version");
-                    return false;
-                }
-            }
-        }
-        *self.is_progress_trusted.get_or_init(|| true)
+        self.client.status().await.is_ok_and(|status| reports_progress_in_order(&status.version))
     }
 
     fn restores(&self) -> Restores {
@@ -304,16 +282,16 @@ impl Backend for Etcd {
         let read = async {
             let request = pb::RangeRequest { keys_only: true, ..etcd::kv::key(self.absent.as_str().to_owned()) };
             let sent = self.timeline.sent();
-            let response = contact::read_patiently(&self.client, request).await;
+            let response = self.client.range(request).await;
             let header = response.map_err(|error| read_error(error, Revision::ZERO))?.header;
             self.timeline.check(sent, header.as_ref());
             Ok(header_revision(header))
         };
-        self.contact.probe(read).await
+        self.contact.probe(&self.timeline.outage, read).await
     }
 
     fn outage(&self) -> Stall {
-        self.contact.outage.clone()
+        self.timeline.outage.clone()
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use async_trait::async_trait;
+use fairlead_stall::Stall;
 use tokio::sync::watch;
 
 use super::backend::{Backend, BackendWatch, Range, Ranged, RawChange, Swapped, Unchanged, Update, Write};
@@ -29,6 +30,8 @@ struct Shared {
     ranges: AtomicUsize,
     /// Watches begun so far.
     watches: AtomicUsize,
+    /// While a test lets it run, the store's revision cannot be read.
+    outage: Stall,
 }
 
 #[derive(Debug, Default)]
@@ -43,8 +46,13 @@ struct State {
 impl Default for Memory {
     fn default() -> Self {
         let state = State { revision: Revision::new(1), ..Default::default() };
-        let shared =
-            Shared { state: Mutex::new(state), changed: watch::channel(()).0, ranges: 0.into(), watches: 0.into() };
+        let shared = Shared {
+            state: Mutex::new(state),
+            changed: watch::channel(()).0,
+            ranges: 0.into(),
+            watches: 0.into(),
+            outage: Stall::default(),
+        };
         Memory { shared: Arc::new(shared), is_progress_trusted: true }
     }
 }
@@ -173,7 +181,7 @@ impl Backend for Memory {
     }
 
     async fn revision(&self) -> Result<Revision, Error> {
-        Ok(self.state().revision)
+        if self.shared.outage.is_running() { Err(Error::unavailable("no leader")) } else { Ok(self.state().revision) }
     }
 
     async fn compact(&self, revision: Revision) -> Result<(), Error> {
@@ -193,6 +201,10 @@ impl Backend for Memory {
 
     async fn is_progress_trusted(&self) -> bool {
         self.is_progress_trusted
+    }
+
+    fn outage(&self) -> Stall {
+        self.shared.outage.clone()
     }
 }
 

@@ -40,6 +40,8 @@ pub(crate) mod read_ahead;
 pub(crate) mod restore;
 mod revision;
 mod rounds;
+mod shared_watch;
+pub(crate) mod stream;
 pub mod update;
 
 use std::fmt;
@@ -66,6 +68,8 @@ pub use key::{Collection, Key, Scope};
 pub use meter::Meter;
 pub use object::{Attributes, Codec, Everything, Memo, Object, Predicate, Record, Seal, SealId};
 pub use options::{At, ListOptions, Match, Meaningless, WatchFrom, WatchOptions};
+#[doc(hidden)]
+pub use outage::OUTAGE_PATIENCE;
 pub use restore::Restores;
 pub use revision::Revision;
 
@@ -158,6 +162,13 @@ pub trait Storage: fmt::Debug + Send + Sync {
     /// any state still get the old one.
     fn is_stalled(&self) -> bool {
         false
+    }
+
+    /// The object as it was last written through this storage, if reads that accept any state do not have that yet.
+    #[doc(hidden)]
+    fn last_written(&self, key: &Key) -> Option<Arc<Object>> {
+        let _ = key;
+        None
     }
 
     /// How objects of this resource are read.

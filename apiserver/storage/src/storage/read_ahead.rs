@@ -1,37 +1,26 @@
-//! A watch of the store for a single watcher, read by a task of its own and never at the watcher's pace.
+//! One watcher's part of a [shared watch](super::shared_watch), read by a task of its own and never at the watcher's pace.
 //!
 //! ```text
-//! store ─▶ reader task ─▶ backlog ─▶ watcher
-//!              │ backlog full: close the stream; open another from the next revision when the backlog is empty
+//! shared watch ─▶ reader task ─▶ backlog ─▶ watcher
+//!                     │ backlog full: unsubscribe; subscribe again from the next revision when the backlog is empty
 //! ```
-//! Promises: no stream to the store is left unread; no gap, no repeat; one revision per update; a watcher holds
-//! [`BYTES_MAX`] of changes and one more response of the store at most.
+//! Promises: no gap, no repeat; one revision per update; a watcher holds [`BYTES_MAX`] of changes and one more read at most.
 
 use std::sync::Arc;
 
-use fairlead_stall::Stall;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::backend::{Backend, RawChange, Update};
+use super::backend::{RawChange, Update};
 use super::backlog::{Backlog, Backlogs, Item};
-use super::outage::{UNCACHED_PATIENCE, cut_off};
-use super::restore::{Restore, Restores};
-use super::{Error, Event, Revision, Scope};
+use super::outage::cut_off;
+use super::restore::Restores;
+use super::shared_watch::{Interest, SharedWatch};
+use super::{Error, Event, Revision};
 use crate::recover;
 
-/// Queued bytes at which the store's stream is closed.
+/// Queued bytes at which the watcher leaves the shared watch.
 pub(crate) const BYTES_MAX: usize = 4 << 20;
-
-/// Which changes to read.
-pub(crate) struct Source {
-    pub(crate) backend: Arc<dyn Backend>,
-    pub(crate) scope: Scope,
-    /// The latest restore when the watch began; a later one ends it.
-    pub(crate) restore: Restore,
-    /// Progress is passed on only if it can be trusted.
-    pub(crate) is_progress_trusted: bool,
-}
 
 /// What a [`ReadAhead`] delivers.
 pub(crate) enum Next {
@@ -48,7 +37,8 @@ pub(crate) struct ReadAhead {
 }
 
 struct Reader {
-    source: Source,
+    shared: Arc<SharedWatch>,
+    interest: Interest,
     restores: Restores,
     backlog: Backlog,
     progress_wanted: Notify,
@@ -56,16 +46,23 @@ struct Reader {
 
 impl ReadAhead {
     /// Delivers `initial`, then the changes after the revision `after`.
-    pub(crate) fn new(source: Source, backlogs: &Arc<Backlogs>, initial: Vec<Event>, after: Revision) -> Self {
-        let (restores, backlog) = (source.backend.restores(), backlogs.open());
+    pub(crate) fn new(
+        shared: &Arc<SharedWatch>,
+        interest: Interest,
+        backlogs: &Arc<Backlogs>,
+        initial: Vec<Event>,
+        after: Revision,
+    ) -> Self {
+        let (restores, backlog) = (shared.backend.restores(), backlogs.open());
         backlog.push(initial.into_iter().map(Item::Initial));
-        let reader = Arc::new(Reader { source, restores, backlog, progress_wanted: Notify::new() });
+        let reader = Arc::new(Reader {
+            shared: Arc::clone(shared),
+            interest,
+            restores,
+            backlog,
+            progress_wanted: Notify::new(),
+        });
         ReadAhead { reader, task: None, position: after }
-    }
-
-    /// The revision up to which changes have been delivered; `None` during an outage of the store.
-    pub(crate) fn position(&self) -> Option<Revision> {
-        (!self.reader.source.backend.outage().is_running()).then_some(self.position)
     }
 
     /// Asks for an [`Update::Progress`].
@@ -107,39 +104,31 @@ impl ReadAhead {
 
 impl Reader {
     async fn run(self: Arc<Self>, after: Revision) {
-        let stream = Stall::default();
         let read = tokio::select! {
             biased;
-            () = self.restores.after(self.source.restore) => Some(Err(self.restores.expired(after))),
-            read = recover::catching(self.read(after, stream.clone())) => read,
-            () = cut_off(&*self.source.backend, &stream, UNCACHED_PATIENCE) => Some(Err(Error::Ended)),
+            () = self.restores.after(self.interest.restore) => Some(Err(self.restores.expired(after))),
+            read = recover::catching(self.read(after)) => read,
+            () = cut_off(&*self.shared.backend) => Some(Err(Error::Ended)),
         };
         let read = read.unwrap_or_else(|| Err(Error::unavailable("reading the store's watch panicked")));
         self.backlog.push([read.map_or_else(Item::Failed, |()| Item::Paused)]);
     }
 
-    /// Reads one stream until the backlog is full.
-    async fn read(&self, mut position: Revision, stream: Stall) -> Result<(), Error> {
-        let Source { backend, scope, restore, is_progress_trusted } = &self.source;
-        let mut watch = backend.watch(scope, position.next());
-        watch.report_to(stream);
+    /// Reads until the backlog is full.
+    async fn read(&self, mut position: Revision) -> Result<(), Error> {
+        let mut subscription = self.shared.subscribe(self.interest.clone(), position);
         loop {
             let update = tokio::select! {
                 biased;
-                update = watch.next() => Some(update?),
-                () = self.progress_wanted.notified() => None,
-            };
-            if self.restores.latest() != *restore {
-                return Err(self.restores.expired(position));
-            }
-            let update = match update {
-                Some(Update::Progress(_)) if !is_progress_trusted => continue,
-                Some(update) => update,
-                None => {
-                    watch.request_progress().await?;
+                update = subscription.next() => update?,
+                () = self.progress_wanted.notified() => {
+                    subscription.request_progress();
                     continue;
                 }
             };
+            if self.restores.latest() != self.interest.restore {
+                return Err(self.restores.expired(position));
+            }
             position = position.max(last_revision(&update));
             let has_space = self.backlog.push(by_revision(update)).is_some_and(|bytes| bytes < BYTES_MAX);
             if !has_space {

@@ -147,7 +147,10 @@ pub async fn transact<E: From<Error> + Send>(
     preconditions: &Preconditions,
     change: &mut dyn Change<E>,
 ) -> Result<Updated, E> {
-    let mut current = Current::read(storage, key, At::Any).await?;
+    let mut current = match storage.last_written(key) {
+        Some(object) => Current { object: Some(object), is_live: false },
+        None => Current::read(storage, key, At::Any).await?,
+    };
     loop {
         let intended = match current.meets(key, preconditions) {
             Ok(()) => change.change(current.object.as_ref()).await,

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Replay;
 use crate::recover;
 use crate::storage::backend::{BackendWatch, RawChange, Update};
-use crate::storage::outage::{CACHED_PATIENCE, cut_off};
+use crate::storage::outage::{cut_off, without_stream};
 use crate::storage::{Change, Decoded, Error, Key, Object, Record, Revision, decode};
 
 /// Each segment wakes all watchers, so the more there are, the longer its first change waits for others.
@@ -32,7 +32,8 @@ pub(super) async fn run(replay: Arc<Replay>, slot: usize, position: Revision) {
         () = shared.ready().stopped() => Some(Err(Error::Ended)),
         () = shared.restores().after(replay.restore) => Some(Err(shared.restores().expired(position))),
         result = recover::catching(reader.read(stream.clone())) => result,
-        () = cut_off(shared.backend(), &stream, CACHED_PATIENCE) => Some(Err(Error::Ended)),
+        () = cut_off(shared.backend()) => Some(Err(Error::Ended)),
+        () = without_stream(&stream) => Some(Err(Error::Ended)),
     };
     let error = result.unwrap_or_else(|| Err(Error::unavailable("reading the store's watch panicked"))).err();
     let mut state = replay.state();

@@ -7,7 +7,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use fairlead_stall::Stall;
 
-use super::super::backend::{Backend, BackendWatch, Latest, Probed, Range, Ranged, Swapped, Unchanged, Update, Write};
+use super::super::backend::{
+    Backend, BackendWatch, Latest, Probed, Range, Ranged, StreamState, Swapped, Unchanged, Update, Write,
+};
 use super::super::object::Seal;
 use super::super::{Error, Key, Record, Restores, Revision, Scope};
 
@@ -137,6 +139,10 @@ impl BackendWatch for WatchAtHand {
 
     fn report_to(&mut self, stall: Stall) {
         self.watch.report_to(stall);
+    }
+
+    fn report_state(&mut self, state: StreamState) {
+        self.watch.report_state(state);
     }
 
     async fn request_progress(&mut self) -> Result<(), Error> {

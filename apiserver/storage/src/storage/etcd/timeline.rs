@@ -11,6 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use fairlead_client::etcd::{mvccpb, pb};
+use fairlead_stall::Stall;
 use tokio::sync::watch;
 
 use crate::storage::Revision;
@@ -74,6 +75,8 @@ impl Sent {
 pub(super) struct Timeline {
     seen: Mutex<Seen>,
     restores: watch::Sender<Restore>,
+    /// Starts again at each linearizable response and each new revision, since the store works then.
+    pub(super) outage: Stall,
 }
 
 #[derive(Debug, Default)]
@@ -102,6 +105,7 @@ impl Timeline {
     /// Checks and records the header of a linearizable response.
     pub(super) fn check(&self, sent: Sent, header: Option<&pb::ResponseHeader>) {
         let Some(header) = header else { return };
+        self.outage.advance();
         let mut seen = self.seen();
         if seen.restore != sent.restore {
             return;
@@ -134,7 +138,10 @@ impl Timeline {
         let put = put.filter(|put| is_later(&self.seen(), Revision::from_wire(put.mod_revision))).map(Witness::put);
         let mut seen = self.seen();
         if seen.restore == restore {
-            seen.revision = seen.revision.max(revision);
+            if revision > seen.revision {
+                seen.revision = revision;
+                self.outage.advance();
+            }
             if let Some(put) = put.filter(|put| is_later(&seen, put.revision)) {
                 seen.latest_put = Some(put);
             }

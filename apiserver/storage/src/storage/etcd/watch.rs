@@ -2,9 +2,11 @@
 //!
 //! Before a new stream is read, the latest put and deletion that were seen are read back at their revisions. Revisions that were
 //! passed by progress alone have no such witness: the stream starts before them, and any event among them shows another history.
-//! Promises: after a restore it returns [`Error::Expired`] and nothing else.
+//! Promises: after a restore it returns [`Error::Expired`] and nothing else; progress is asked only of a member whose version
+//! has it in order, since the client would drop the events that it overtakes.
 
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -12,18 +14,19 @@ use bytes::Bytes;
 use fairlead_client::etcd::mvccpb::event::EventType;
 use fairlead_client::etcd::{self, Client, WatchOptions, kv, mvccpb, pb};
 use fairlead_stall::Stall;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 
-use super::contact::read_patiently;
 use super::timeline::{Timeline, Witness};
-use super::{COMPACTED, change, header_revision, read_error};
-use crate::storage::backend::{BackendWatch, Update};
+use super::{COMPACTED, change, header_revision, read_error, reports_progress_in_order};
+use crate::storage::backend::{BackendWatch, StreamState, Update};
 use crate::storage::restore::{Restore, Restores};
 use crate::storage::{Error, Revision, Scope};
 
 /// Pause before the witnesses are read again when the store is unavailable. It doubles with each failure.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(25);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(200);
+/// Pause before a member that is unavailable is asked for its version again.
+const VERSION_RETRY: Duration = Duration::from_secs(1);
 /// A larger witness outside the watch's scope is checked by key and revision only, or every watch would download it.
 const FOREIGN_WITNESS_BYTES_MAX: usize = 32 << 10;
 
@@ -55,10 +58,25 @@ pub(super) struct EtcdWatch {
     /// Steps that go on where a caller stopped waiting. On a slow link they might otherwise never end.
     opening: Option<BoxFuture<'static, (etcd::Watch, Result<(), etcd::Error>)>>,
     verifying: Option<BoxFuture<'static, Result<(), etcd::Error>>>,
+    /// Asks for the version of the stream's member. Events do not wait for it.
+    asking: Option<BoxFuture<'static, Result<Option<String>, etcd::Error>>>,
+    /// What that has shown.
+    is_trusted: bool,
+    /// Whether progress is to be requested once the member is trusted.
+    wants_progress: bool,
+    /// Whether any watch of the store has got progress.
+    has_got_progress: Arc<AtomicBool>,
+    state: StreamState,
 }
 
 impl EtcdWatch {
-    pub(super) fn new(client: &Client, timeline: &Arc<Timeline>, scope: &Scope, from: Revision) -> Self {
+    pub(super) fn new(
+        client: &Client,
+        timeline: &Arc<Timeline>,
+        has_got_progress: &Arc<AtomicBool>,
+        scope: &Scope,
+        from: Revision,
+    ) -> Self {
         let (key, range_end) = (Bytes::from(scope.as_str().to_owned()), scope.end().into());
         let options = WatchOptions::new(pb::WatchCreateRequest { key: key.clone(), range_end, ..Default::default() });
         let (restores, position) = (timeline.restores(), Revision::new(from.get().saturating_sub(1)));
@@ -80,6 +98,11 @@ impl EtcdWatch {
             is_repeating: false,
             opening: None,
             verifying: None,
+            asking: None,
+            is_trusted: false,
+            wants_progress: false,
+            has_got_progress: Arc::clone(has_got_progress),
+            state: StreamState::default(),
         }
     }
 
@@ -91,18 +114,19 @@ impl EtcdWatch {
                 return Err(self.restores.expired(self.position));
             }
             if !self.watch.is_open() {
-                (self.is_verified, self.verifying) = (false, None);
+                (self.is_verified, self.verifying, self.is_trusted, self.asking) = (false, None, false, None);
                 self.stall.begin();
                 let opening = self.opening.get_or_insert_with(|| {
                     let mut watch = std::mem::replace(&mut self.watch, self.client.watch(self.options.clone()));
                     watch.restart_from(self.witnessed.next().to_wire());
+                    watch.set_monitor(self.state.monitor.clone());
                     Box::pin(async move {
                         let opened = watch.open().await;
                         (watch, opened)
                     })
                 });
                 let (watch, opened) = opening.await;
-                (self.watch, self.opening) = (watch, None);
+                (self.asking, self.watch, self.opening) = (Some(watch.member_version()), watch, None);
                 opened.or_else(|error| self.failed(error))?;
             } else if self.is_verified {
                 return Ok(());
@@ -129,6 +153,39 @@ impl EtcdWatch {
         }
     }
 
+    /// Takes the response to `asking`.
+    fn learn(&mut self, version: Result<Option<String>, etcd::Error>) {
+        /// Every watch would report the same.
+        static REPORTED: Once = Once::new();
+        if version.as_ref().is_err_and(etcd::Error::is_transient) {
+            let again = self.watch.member_version();
+            self.asking = Some(Box::pin(async move {
+                tokio::time::sleep(VERSION_RETRY).await;
+                again.await
+            }));
+            return;
+        }
+        // Some releases of etcd report their status only to root.
+        self.is_trusted = matches!(&version, Ok(Some(version)) if reports_progress_in_order(version));
+        self.asking = None;
+        if !self.is_trusted {
+            REPORTED.call_once(|| {
+                tracing::info!(?version, "the progress notifications of a store member cannot be trusted; consistent reads bypass the watch caches that it serves");
+            });
+        }
+        self.state.has_got_progress.fetch_or(self.has_got_progress.load(Ordering::Relaxed), Ordering::Relaxed);
+        self.state.is_trusted.send_replace(Some(self.is_trusted));
+    }
+
+    async fn send_progress_request(&mut self) -> Result<(), Error> {
+        if !(self.wants_progress && self.is_trusted) {
+            return Ok(());
+        }
+        let requested = self.watch.request_progress().await;
+        self.wants_progress = false;
+        requested.or_else(|error| self.failed(error))
+    }
+
     /// What an ended stream means: nothing, if it is compacted only where it was started early.
     fn failed(&mut self, error: etcd::Error) -> Result<(), Error> {
         if matches!(error, etcd::Error::Compacted { .. }) && self.witnessed < self.position {
@@ -139,6 +196,7 @@ impl EtcdWatch {
     }
 
     fn progress(&mut self, revision: Revision) -> Option<Update> {
+        self.has_got_progress.store(true, Ordering::Relaxed);
         // From a stream that was started early, at a member that lags.
         if self.witnessed < self.position && revision < self.position {
             return None;
@@ -181,7 +239,7 @@ async fn verify(
     stall.advance();
     let sent = timeline.sent();
     let request = pb::RangeRequest { count_only: true, ..kv::key(scope.clone()) };
-    let header = read_patiently(&client, request).await?.header;
+    let header = client.range(request).await?.header;
     timeline.check(sent, header.as_ref());
     let current = header_revision(header);
     for witness in witnesses.into_iter().flatten() {
@@ -190,7 +248,7 @@ async fn verify(
         let revision = witness.revision.to_wire();
         let request = pb::RangeRequest { revision, keys_only, ..kv::key(witness.key.clone()) };
         let holds = witness.revision <= current
-            && match read_patiently(&client, request).await {
+            && match client.range(request).await {
                 Ok(found) if keys_only => found.kvs.first().is_some_and(|kv| kv.mod_revision == revision),
                 Ok(found) => witness.holds(found.kvs.first()),
                 Err(error) if error.message() == COMPACTED => true,
@@ -208,7 +266,16 @@ impl BackendWatch for EtcdWatch {
     async fn next(&mut self) -> Result<Update, Error> {
         loop {
             self.connect().await?;
-            let update = match self.watch.receive().await {
+            self.send_progress_request().await?;
+            let received = tokio::select! {
+                biased;
+                Some(version) = OptionFuture::from(self.asking.as_mut()) => {
+                    self.learn(version);
+                    continue;
+                }
+                received = self.watch.receive() => received,
+            };
+            let update = match received {
                 Ok(Some(etcd::Update::Progress { revision })) => self.progress(Revision::from_wire(revision)),
                 Ok(Some(etcd::Update::Events { revision, events })) => {
                     self.events(Revision::from_wire(revision), events)?
@@ -230,9 +297,13 @@ impl BackendWatch for EtcdWatch {
         self.stall = stall;
     }
 
+    fn report_state(&mut self, state: StreamState) {
+        self.state = state;
+    }
+
     async fn request_progress(&mut self) -> Result<(), Error> {
+        self.wants_progress = true;
         self.connect().await?;
-        let requested = self.watch.request_progress().await;
-        requested.or_else(|error| self.failed(error))
+        self.send_progress_request().await
     }
 }
