@@ -4,6 +4,7 @@
 //! /readyz            ok, or 500 with all checks
 //! /readyz?verbose    all checks, always
 //! /readyz?exclude=a  without that one
+//! /readyz?include=b  with that optional one
 //! /readyz/a          that one alone
 //! ```
 //! Source: apiserver `pkg/server/healthz/healthz.go`, `pkg/server/healthz.go`.
@@ -25,6 +26,7 @@ use crate::filters::answer;
 use crate::metrics::Metrics;
 use crate::request::parameters;
 
+pub(crate) use checks::EtcdMember;
 pub use checks::{Component, Etcd, Fine, Hook, Keys, Stopping};
 pub use fairlead_apiserver_base::done::Done;
 pub use log::Log;
@@ -57,6 +59,8 @@ pub enum Scope {
 #[derive(Debug)]
 pub struct Health {
     checks: Vec<(Scope, Arc<dyn Check>)>,
+    /// Checks that run only if a request includes them.
+    optional: Vec<Arc<dyn Check>>,
     started: Instant,
     grace: Duration,
     metrics: Metrics,
@@ -65,7 +69,12 @@ pub struct Health {
 impl Health {
     /// With these checks, in this order. `grace` is how long a start may take before `/livez` says that it hangs.
     pub fn new(checks: Vec<(Scope, Arc<dyn Check>)>, grace: Duration, metrics: Metrics) -> Health {
-        Health { checks, started: Instant::now(), grace, metrics }
+        Health { checks, optional: Vec::new(), started: Instant::now(), grace, metrics }
+    }
+
+    pub(crate) fn with_optional(mut self, check: Arc<dyn Check>) -> Health {
+        self.optional.push(check);
+        self
     }
 
     fn of(&self, question: &str) -> impl Iterator<Item = &Arc<dyn Check>> {
@@ -90,7 +99,7 @@ impl Health {
         match name {
             None => Some(self.all(question, query).await),
             Some(name) => {
-                let check = self.of(question).find(|check| check.name() == name)?;
+                let check = self.of(question).chain(&self.optional).find(|check| check.name() == name)?;
                 Some(match check.check().await {
                     Ok(()) => text(String::from("ok")),
                     Err(why) => {
@@ -106,11 +115,14 @@ impl Health {
         let mut excluded: Vec<(&str, bool)> =
             parameters.iter().filter(|(name, _)| name == "exclude").map(|(_, name)| (name.as_str(), false)).collect();
         let (mut said, mut failed) = (String::new(), Vec::new());
+        let is_included =
+            |check: &&Arc<dyn Check>| parameters.iter().any(|it| it.0 == "include" && it.1 == check.name());
+        let checks: Vec<_> = self.of(question).chain(self.optional.iter().filter(is_included)).collect();
         // Side by side, so that a load balancer waits for one time-out of the store and not for their sum.
-        let due = self.of(question).filter(|check| excluded.iter().all(|(name, _)| *name != check.name()));
+        let due = checks.iter().filter(|check| excluded.iter().all(|(name, _)| *name != check.name()));
         let due: Vec<_> = due.map(|check| check.check()).collect();
         let mut results = futures::future::join_all(due).await.into_iter();
-        for check in self.of(question) {
+        for check in checks {
             let name = check.name();
             if let Some((_, is_known)) = excluded.iter_mut().find(|(each, _)| *each == name) {
                 *is_known = true;
@@ -208,5 +220,12 @@ mod tests {
         assert!(unknown.contains("warn: some health checks cannot be excluded: no matches for \"x\"\n"), "{unknown}");
         assert_eq!(asked(&health, "/livez/shutdown").await.0, 404);
         assert_eq!(asked(&health, "/version").await.0, 404);
+
+        let health = health.with_optional(Arc::new(Hook::new("optional").0));
+        for (url, code) in
+            [("/livez", 200), ("/livez?include=x", 200), ("/livez?include=optional", 500), ("/livez/optional", 500)]
+        {
+            assert_eq!(asked(&health, url).await.0, code, "{url}");
+        }
     }
 }

@@ -47,8 +47,12 @@ impl Apiserver {
     }
 
     fn start_with(etcd: &Etcd, pki: &Path, advertised: &str, more: &[String]) -> Apiserver {
+        Apiserver::start_on(&[&[format!("--etcd-servers={}", etcd.url)], more].concat(), pki, advertised)
+    }
+
+    /// `more` names the store.
+    fn start_on(more: &[String], pki: &Path, advertised: &str) -> Apiserver {
         let line = [
-            format!("--etcd-servers={}", etcd.url),
             format!("--cert-dir={}", pki.display()),
             "--bind-address=127.0.0.1".to_owned(),
             "--secure-port=0".to_owned(),

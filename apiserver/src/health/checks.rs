@@ -154,3 +154,24 @@ impl Check for Etcd {
         }
     }
 }
+
+/// Whether a member of the store responds and has a leader. Unlike a read, that does not wait for a slow disk.
+#[derive(Debug)]
+pub(crate) struct EtcdMember {
+    pub(crate) client: Client,
+    pub(crate) timeout: Duration,
+}
+
+#[async_trait]
+impl Check for EtcdMember {
+    fn name(&self) -> &str {
+        "etcd-member"
+    }
+
+    async fn check(&self) -> Result<(), String> {
+        match tokio::time::timeout(self.timeout, self.client.until_member_has_leader()).await {
+            Ok(result) => result.map_err(|error| error.to_string()),
+            Err(_) => Err("timed out waiting for a member of the store that has a leader".into()),
+        }
+    }
+}

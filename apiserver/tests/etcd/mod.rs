@@ -19,7 +19,7 @@ pub(crate) struct Etcd {
 }
 
 /// The port is left in TIME_WAIT: for a minute the kernel assigns it to no other test, but etcd can bind it.
-fn free_port() -> u16 {
+pub(crate) fn free_port() -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     let _client = std::net::TcpStream::connect(address).unwrap();
@@ -72,6 +72,10 @@ impl Etcd {
             let flags = ["--name", &at.to_string(), "--initial-cluster", &cluster, "--pre-vote", "--unsafe-no-fsync"];
             Etcd { process: spawn(folder.path(), &url, &peer, &flags), url, peer, folder }
         })
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.process.id()
     }
 
     pub(crate) fn signal(&self, signal: Signal) {

@@ -1,5 +1,8 @@
 //! A real etcd that is restored from a backup or paused below a running apiserver, and watchers that do not read.
 
+mod relay;
+mod slow;
+
 use std::sync::Arc;
 
 use fairlead_apiserver::storage::backend::Update;
@@ -188,7 +191,6 @@ async fn paused_member_costs_no_write_no_event_and_no_lease_after_five_seconds()
     let client = rest::Client::new(rest::Config::of_component(Some(&server.admin), None).unwrap(), Default::default());
     let mut term = Elector::new(&client.unwrap(), Election::new("test", "leader")).acquire().await;
     let leading = fairlead_task::spawn(async move { term.keep().await });
-    // Each has a stream of its own to some member.
     let mut events = Vec::new();
     for _ in 0..6 {
         events.push(server.begin("GET", "/api/v1/namespaces/default/events?watch=1", "").await);
