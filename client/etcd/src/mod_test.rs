@@ -271,6 +271,7 @@ async fn a_request_leaves_a_slow_member_only_for_one_that_is_not_slow() {
     let all: Vec<_> = endpoints.iter().collect();
     all[0].set_health(health::Health::Unresponsive);
     for is_slow in [true, false] {
+        all[1].answered();
         all[1].set_slow(is_slow);
         let left = tokio::time::timeout(Duration::from_secs(1), endpoints.abandoned(all[0], Duration::ZERO)).await;
         assert_eq!(left.is_err(), is_slow);
@@ -283,7 +284,7 @@ async fn with_stall_timeouts_a_slow_read_goes_on_while_another_member_is_asked()
     for (members, seconds, received) in [
         (&[IsSlow(8)][..], 8, &[1][..]),
         (&[IsSlow(8), IsSlow(8)], 8, &[1, 1]),
-        (&[IsSlow(8), Member::BreaksOff], 8, &[1, 1]),
+        (&[IsSlow(8), Member::Refuses(Code::Unavailable, "etcdserver: leader changed")], 8, &[1, 1]),
         (&[IsSilent, Answers], 3, &[1, 1]),
     ] {
         let (cluster, begun) = (Cluster::of(members), Instant::now());
