@@ -69,13 +69,17 @@ async fn watch_notices_a_restored_store_that_was_written_past_it() {
         if lost[0].0 == WATCHED {
             assert!(matches!(watch.next().await, Ok(Update::Changes(_))), "a restart is no restore");
         }
-        let revision = backend.revision().await.unwrap();
-        loop {
+        let (revision, has_progress) = (backend.revision().await.unwrap(), backend.is_progress_trusted().await);
+        if lost[0].0 != WATCHED && !has_progress {
+            fairlead_dev::skip!("this etcd is too old to be asked for its progress");
+            return;
+        }
+        let mut awaits_progress = has_progress;
+        while awaits_progress {
             watch.request_progress().await.unwrap();
             let update = timeout(Duration::from_millis(200), watch.next()).await;
-            if update.map(|update| update.expect("a restart is no restore")) == Ok(Update::Progress(revision)) {
-                break;
-            }
+            awaits_progress =
+                update.map(|update| update.expect("a restart is no restore")) != Ok(Update::Progress(revision));
         }
         let elsewhere = etcd.restore_elsewhere(backup);
         put(&elsewhere, after_restore).await;
