@@ -140,6 +140,14 @@ async fn slow_disk_takes_no_apiserver_out_of_haproxy() {
         fairlead_dev::skip!("there is no haproxy here");
         return;
     };
+    // A new haproxy takes a server out at its first failed check. A third of these checks are the deciding ones.
+    let is_checked = |line: &str| {
+        let count = line.rsplit(' ').next().and_then(|count| count.parse::<u32>().ok());
+        line.contains("name=\"etcd-member\"") && count >= Some(9)
+    };
+    for server in &servers {
+        eventually("haproxy checks", async || server.ask("GET", "/metrics", "").await.1.lines().any(is_checked)).await;
+    }
     let client = Client::connect([&etcd.url], Options::default()).unwrap();
     for microseconds in [1_200_000, 3_000_000] {
         let mut command = Command::new("strace");
