@@ -1,4 +1,6 @@
 //! An agent's own address: the one from which it reaches the servers.
+//!
+//! That is never a server's address. If the machine has one, it is a floating or an announced one, which moves on.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -12,11 +14,19 @@ use crate::host;
 
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
+fn servers(balancer: &Balancer) -> Vec<SocketAddr> {
+    balancer.servers().into_iter().filter_map(|server| server.parse().ok()).collect()
+}
+
+fn is_own(source: IpAddr, servers: &[SocketAddr]) -> bool {
+    !source.is_loopback() && servers.iter().all(|server| server.ip() != source)
+}
+
 /// The servers, each with the source address of its route.
 fn routes(balancer: &Balancer) -> impl Iterator<Item = (SocketAddr, IpAddr)> {
-    let servers = balancer.servers().into_iter().filter_map(|server| server.parse::<SocketAddr>().ok());
-    let routes = servers.filter_map(|server| Some((server, host::source_address(server.ip())?)));
-    routes.filter(|(_, source)| !source.is_loopback())
+    let servers = servers(balancer);
+    let routes = servers.clone().into_iter().filter_map(|server| Some((server, host::source_address(server.ip())?)));
+    routes.filter(move |(_, source)| is_own(*source, &servers))
 }
 
 /// The address to start with. It needs no running server.
@@ -61,6 +71,23 @@ mod tests {
     use std::cell::RefCell;
 
     use super::*;
+
+    #[tokio::test]
+    async fn the_floating_address_of_a_server_is_not_the_agents() {
+        fairlead_nft::skip_without_root!();
+        let machine = fairlead_nft::lab::Namespace::enter();
+        machine.shell(
+            "ip link add one up type veth peer name two; ip link set two up\n\
+             ip address add 198.18.0.2/24 dev one; ip address add 198.18.0.9/32 dev one",
+        );
+        let listener = std::net::TcpListener::bind("198.18.0.9:0").unwrap();
+        let floating = listener.local_addr().unwrap().to_string();
+        assert_eq!(
+            guess(&Balancer::new(vec![floating.clone(), "198.18.0.1:6443".into()])),
+            Some([198, 18, 0, 2].into())
+        );
+        assert!(working(&Balancer::new(vec![floating])).await.is_empty());
+    }
 
     #[tokio::test(start_paused = true)]
     async fn only_a_lost_or_unproven_address_changes_and_only_to_one_that_works() {

@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;
 
+pub(crate) use fairlead_net::addresses::lacks;
 use fairlead_net::netlink::Netlink;
 
 use crate::error::{During as _, Error, Result, retry};
@@ -47,11 +48,6 @@ pub(crate) fn source_address(target: IpAddr) -> Option<IpAddr> {
     let socket = UdpSocket::bind((unspecified(target), 0)).ok()?;
     socket.connect((target, APISERVER_PORT)).ok()?;
     Some(socket.local_addr().ok()?.ip())
-}
-
-/// Whether no interface of this machine has the address.
-pub(crate) fn lacks(address: IpAddr) -> bool {
-    UdpSocket::bind((address, 0)).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
 }
 
 /// The IPv4 addresses of an interface. The query has its own thread, so the caller may be inside a runtime or not.

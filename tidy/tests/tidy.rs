@@ -58,7 +58,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("policy", &["api", "typed", "client", "harness"]),
     ("cluster", &["api", "typed", "tls", "client", "harness"]),
     ("volume-controllers", &["typed", "client", "harness"]),
-    ("balancer", &["typed", "client"]),
+    ("balancer", &["typed", "client", "nft"]),
     ("component", &["api", "typed", "tls", "client", "harness"]),
     (
         "controllers",

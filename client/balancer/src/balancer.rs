@@ -164,8 +164,8 @@ impl Balancer {
         *servers = listed;
     }
 
-    /// Forgets all other servers than these.
-    pub(crate) fn reset(&self, servers: Vec<String>) {
+    /// Forgets all other servers than these, and leaves the current one if it is not among them.
+    pub fn reset(&self, servers: Vec<String>) {
         let current = self.current.borrow().clone();
         if let Some(first) = servers.first().filter(|_| !servers.contains(&current)) {
             replace(&self.current, &current, first);

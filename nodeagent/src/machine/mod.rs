@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs as _, UdpSocket};
 use std::path::Path;
 
+pub(crate) use fairlead_net::addresses::lacks;
 use fairlead_typed::core_v1::{NodeSwapStatus, NodeSystemInfo};
 
 /// The values that `protectKernelDefaults` demands.
@@ -131,17 +132,12 @@ impl Demands {
     }
 }
 
-/// Whether no interface of this machine has the address.
-pub(crate) fn lacks(address: IpAddr) -> bool {
-    UdpSocket::bind((address, 0)).is_err_and(|error| error.kind() == std::io::ErrorKind::AddrNotAvailable)
-}
-
 /// The node's address when none is set: the one that its name resolves to, else the default route's, else loopback.
 pub(crate) fn default_address(name: &str, prefer_v6: bool) -> IpAddr {
     if let Ok(address) = name.parse() {
         return address;
     }
-    let is_own = |address: &IpAddr| !address.is_loopback() && UdpSocket::bind((*address, 0)).is_ok();
+    let is_own = |address: &IpAddr| !address.is_loopback() && !lacks(*address);
     let resolved = (name, 0).to_socket_addrs().into_iter().flatten();
     let resolved = resolved.map(|address| address.ip()).filter(is_own).find(|address| address.is_ipv6() == prefer_v6);
     let mut routes = [("0.0.0.0:0", "192.0.2.1:9"), ("[::]:0", "[2001:db8::1]:9")];

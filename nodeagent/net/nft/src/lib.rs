@@ -4,6 +4,7 @@
 //! [`Ruleset`] is a collection of [`Item`]s. A [`Table`] sends the kernel what changed in its ruleset, and all of it after a
 //! failure or when [`Table::verify`] finds it damaged. Everything acts on the network namespace of the calling thread.
 
+pub mod addresses;
 pub mod conntrack;
 pub mod firewall;
 mod inventory;
@@ -23,7 +24,7 @@ pub use text::{Family, Interface, Name, Protocol, Text, Token};
 #[cfg(any(test, fuzzing))]
 pub fn fuzz_netlink(bytes: &[u8]) {
     for (_, payload) in netlink::messages(bytes) {
-        let _ = conntrack::parse(payload);
+        let _ = (conntrack::parse(payload), addresses::parse(payload));
     }
 }
 

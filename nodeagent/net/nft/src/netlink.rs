@@ -29,12 +29,15 @@ pub(crate) struct Socket(OwnedFd);
 
 impl Socket {
     pub(crate) fn open() -> io::Result<Socket> {
-        Socket::of(netlink::NETFILTER)
+        Socket::of(Some(netlink::NETFILTER))
     }
 
-    fn of(protocol: rustix::net::Protocol) -> io::Result<Socket> {
-        let (family, protocol) = (AddressFamily::NETLINK, Some(protocol));
-        let socket = rustix::net::socket_with(family, SocketType::RAW, SocketFlags::CLOEXEC, protocol)?;
+    pub(crate) fn routing() -> io::Result<Socket> {
+        Socket::of(None)
+    }
+
+    fn of(protocol: Option<rustix::net::Protocol>) -> io::Result<Socket> {
+        let socket = rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, protocol)?;
         set_socket_timeout(&socket, Timeout::Recv, Some(TIMEOUT))?;
         Ok(Socket(socket))
     }
@@ -93,7 +96,7 @@ impl Generic {
         const CTRL_CMD_GETFAMILY: u8 = 3;
         const CTRL_ATTR_FAMILY_ID: u16 = 1;
         const CTRL_ATTR_FAMILY_NAME: u16 = 2;
-        let control = Generic { socket: Socket::of(netlink::GENERIC)?, family: GENL_ID_CTRL };
+        let control = Generic { socket: Socket::of(Some(netlink::GENERIC))?, family: GENL_ID_CTRL };
         let found =
             control.request(CTRL_CMD_GETFAMILY, ACK, &attribute(CTRL_ATTR_FAMILY_NAME, name.to_bytes_with_nul()))?;
         let id = find(&found, CTRL_ATTR_FAMILY_ID).and_then(<[u8]>::first_chunk).ok_or(io::ErrorKind::InvalidData)?;
