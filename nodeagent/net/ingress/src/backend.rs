@@ -1,6 +1,6 @@
 //! The endpoints behind each Service port that a route names. They change in place, without compiling routes again.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -13,7 +13,7 @@ use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Service, ServicePort};
 use fairlead_typed::discovery_v1::EndpointSlice;
 use sha2::{Digest as _, Sha256};
-use tokio_util::sync::CancellationToken;
+use tokio::sync::watch;
 
 use crate::annotations;
 
@@ -40,10 +40,28 @@ impl fmt::Display for PortName {
 struct Endpoints {
     /// Sorted, unless the backend is fixed.
     addresses: Vec<SocketAddr>,
-    /// The endpoints that this node cannot reach, if it reaches another.
-    avoided: Vec<SocketAddr>,
     is_http2: bool,
     by_token: OnceLock<HashMap<u64, SocketAddr>>,
+}
+
+/// What this node cannot reach. It only steers, until the API agrees that an endpoint is gone.
+#[derive(Debug, Default, PartialEq)]
+struct Suspicion {
+    unreachable: Arc<Unreachable>,
+    /// The unreachable endpoints that are listed as serving, sorted.
+    serving: Vec<SocketAddr>,
+    /// Whether another endpoint serves.
+    has_other: bool,
+}
+
+impl Suspicion {
+    fn avoids(&self, address: SocketAddr) -> bool {
+        self.has_other && self.unreachable.contains(address.ip())
+    }
+
+    fn has_lost(&self, address: SocketAddr) -> bool {
+        self.unreachable.contains(address.ip()) && self.serving.binary_search(&address).is_err()
+    }
 }
 
 /// What stands for an endpoint in a cookie.
@@ -57,37 +75,61 @@ pub(crate) struct Backend {
     port: PortName,
     endpoints: RwLock<Endpoints>,
     turn: AtomicUsize,
-    /// For each endpoint that was connected to. It is cancelled when the endpoint is avoided.
-    connections: Mutex<HashMap<SocketAddr, CancellationToken>>,
+    suspicion: watch::Sender<Suspicion>,
 }
 
 impl Backend {
     /// A server outside the cluster.
     pub(crate) fn fixed(addresses: Vec<SocketAddr>) -> Backend {
-        Backend::new(PortName::Number(0), Endpoints { addresses, ..Endpoints::default() })
+        Backend::new(PortName::Number(0), (Endpoints { addresses, ..Endpoints::default() }, Suspicion::default()))
     }
 
-    fn new(port: PortName, endpoints: Endpoints) -> Backend {
-        Backend { port, endpoints: RwLock::new(endpoints), turn: AtomicUsize::new(0), connections: Mutex::default() }
+    fn new(port: PortName, (endpoints, suspicion): (Endpoints, Suspicion)) -> Backend {
+        let suspicion = watch::Sender::new(suspicion);
+        Backend { port, endpoints: RwLock::new(endpoints), turn: AtomicUsize::new(0), suspicion }
     }
 
-    fn set_endpoints(&self, new: Endpoints) {
+    fn set_endpoints(&self, (new, suspicion): (Endpoints, Suspicion)) {
         let mut endpoints = self.endpoints.write().unwrap_or_else(PoisonError::into_inner);
-        let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
-        new.avoided.iter().filter_map(|address| connections.get(address)).for_each(CancellationToken::cancel);
-        connections.retain(|address, _| new.addresses.binary_search(address).is_ok());
+        self.suspicion.send_if_modified(|old| std::mem::replace(old, suspicion) != *old);
         *endpoints = new;
     }
 
-    /// For a new connection to an endpoint. It is cancelled once the endpoint is avoided as unreachable.
-    pub(crate) fn cancellation(&self, address: SocketAddr) -> CancellationToken {
-        let endpoints = self.endpoints();
-        if endpoints.avoided.contains(&address) {
-            let cancelled = CancellationToken::new();
-            cancelled.cancel();
-            return cancelled;
+    fn until(
+        &self,
+        address: SocketAddr,
+        is_true: fn(&Suspicion, SocketAddr) -> bool,
+    ) -> impl Future<Output = ()> + Send + use<> {
+        let mut suspicion = self.suspicion.subscribe();
+        async move {
+            let is_dropped = suspicion.wait_for(|it| is_true(it, address)).await.is_err();
+            if is_dropped {
+                std::future::pending::<()>().await;
+            }
         }
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner).entry(address).or_default().child_token()
+    }
+
+    /// Resolves once the endpoint is unreachable and another one serves.
+    pub(crate) fn avoided(&self, address: SocketAddr) -> impl Future<Output = ()> + Send + use<> {
+        self.until(address, Suspicion::avoids)
+    }
+
+    /// Resolves once the endpoint is unreachable and no longer listed as serving.
+    pub(crate) fn lost(&self, address: SocketAddr) -> impl Future<Output = ()> + Send + use<> {
+        self.until(address, Suspicion::has_lost)
+    }
+
+    pub(crate) fn avoids(&self, address: SocketAddr) -> bool {
+        self.suspicion.borrow().avoids(address)
+    }
+
+    /// The endpoint itself or, while it is avoided, the same other one for each request.
+    pub(crate) fn or_stand_in(&self, address: SocketAddr) -> Option<SocketAddr> {
+        let addresses = &self.endpoints().addresses;
+        if !self.avoids(address) {
+            return Some(address);
+        }
+        addresses.get((token(address) as usize).checked_rem(addresses.len())?).copied()
     }
 
     /// Whether new requests go to other endpoints only.
@@ -112,7 +154,8 @@ impl Backend {
 
     pub(crate) fn with_token(&self, wanted: u64) -> Option<SocketAddr> {
         let Endpoints { addresses, by_token, .. } = &*self.endpoints();
-        by_token.get_or_init(|| addresses.iter().map(|it| (token(*it), *it)).collect()).get(&wanted).copied()
+        let index = || addresses.iter().chain(&self.suspicion.borrow().serving).map(|it| (token(*it), *it)).collect();
+        by_token.get_or_init(index).get(&wanted).copied()
     }
 
     /// The next endpoint in turn that was not `tried`, and if possible one that `is_healthy`.
@@ -129,7 +172,7 @@ pub(crate) struct Backends {
     pub(crate) services: Lister<Service>,
     slices: Lister<EndpointSlice>,
     used: Mutex<HashMap<Key, Vec<Weak<Backend>>>>,
-    unreachable: Mutex<Unreachable>,
+    unreachable: Mutex<Arc<Unreachable>>,
 }
 
 fn find_port<'s>(service: &'s Service, wanted: &PortName) -> Option<&'s ServicePort> {
@@ -150,17 +193,15 @@ impl Backends {
         Backends { services, slices, used: Mutex::default(), unreachable: Mutex::default() }
     }
 
-    fn unreachable(&self) -> MutexGuard<'_, Unreachable> {
+    fn unreachable(&self) -> MutexGuard<'_, Arc<Unreachable>> {
         self.unreachable.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn set_unreachable(&self, new: Unreachable) {
-        let old = std::mem::replace(&mut *self.unreachable(), new.clone());
-        if old != new {
-            HashSet::<Key>::from_iter(new.affected_services(&old, &self.slices))
-                .iter()
-                .for_each(|key| _ = self.refresh(key));
-        }
+        *self.unreachable() = Arc::new(new);
+        // All of them, because an endpoint that the slices no longer have may still have connections.
+        let keys = Vec::from_iter(self.used().keys().cloned());
+        keys.iter().for_each(|key| _ = self.refresh(key));
     }
 
     fn used(&self) -> MutexGuard<'_, HashMap<Key, Vec<Weak<Backend>>>> {
@@ -214,7 +255,7 @@ impl Backends {
     }
 
     /// The ready endpoints or, if there are none, those that still serve while they terminate. Unreachable ones come last.
-    fn endpoints(&self, key: &Key, port: &PortName) -> Option<Endpoints> {
+    fn endpoints(&self, key: &Key, port: &PortName) -> Option<(Endpoints, Suspicion)> {
         let service = self.services.get(key)?;
         let (port, family) = (find_port(&service, port)?, service.spec().ip_families().first());
         let (mut ready, mut serving) = (Vec::new(), Vec::new());
@@ -234,21 +275,19 @@ impl Backends {
                 }
             }
         }
-        let (unreachable, mut avoided) = (self.unreachable(), Vec::new());
+        let unreachable = Arc::clone(&self.unreachable());
         let is_unreachable = |address: &SocketAddr| unreachable.contains(address.ip());
-        if !ready.iter().chain(&serving).all(is_unreachable) {
-            for addresses in [&mut ready, &mut serving] {
-                avoided.extend(addresses.extract_if(.., |address| is_unreachable(address)));
-            }
+        let mut suspected = Vec::from_iter(ready.iter().chain(&serving).copied().filter(is_unreachable));
+        suspected.sort_unstable();
+        let has_other = suspected.len() < ready.len() + serving.len();
+        for addresses in [&mut ready, &mut serving] {
+            addresses.retain(|address| !has_other || !is_unreachable(address));
         }
         let mut addresses = if ready.is_empty() { serving } else { ready };
         addresses.sort_unstable();
         addresses.dedup();
-        Some(Endpoints {
-            addresses,
-            avoided,
-            is_http2: port.app_protocol() == Some("kubernetes.io/h2c"),
-            by_token: OnceLock::new(),
-        })
+        let is_http2 = port.app_protocol() == Some("kubernetes.io/h2c");
+        let endpoints = Endpoints { addresses, is_http2, by_token: OnceLock::new() };
+        Some((endpoints, Suspicion { unreachable, serving: suspected, has_other }))
     }
 }

@@ -44,7 +44,8 @@ pub async fn run(config: Config, context: &Context) -> Result<(), Error> {
     run_avoiding(config, watch::Sender::default().subscribe(), context).await
 }
 
-/// Like [`run`]. While a Service has other endpoints, those at `unreachable` addresses get no request, and lose their connections.
+/// Like [`run`]. While a Service has other endpoints, those at `unreachable` addresses get no new request. They lose their
+/// connections once they are no longer listed as serving.
 ///
 /// # Errors
 /// As for [`run`].

@@ -243,7 +243,23 @@ async fn a_cookie_keeps_a_client_with_its_endpoint_on_every_node_until_that_fail
     let first = cluster.start("n", |_| ()).http().await.send("x/app", "").await;
     let (cookie, attributes) = first.headers["set-cookie"].to_str().unwrap().split_once("; ").unwrap();
     assert_eq!(attributes, "Path=/app; Max-Age=60; HttpOnly");
-    let (mut client, request) = (cluster.start("m", |_| ()).http().await, format!("x/app cookie:route=0;{cookie}"));
+    let proxy = cluster.start("m", |_| ());
+    let (mut client, request) = (proxy.http().await, format!("x/app cookie:route=0;{cookie}"));
+    let chosen = backends.iter().find(|(name, _)| *name == first.source()).unwrap().1.address.ip();
+    let std::net::IpAddr::V4(chosen) = chosen else { unreachable!() };
+    for is_suspected in [true, false] {
+        proxy.unreachable.send_replace(is_suspected.then_some(chosen..=chosen).into_iter().collect());
+        let is_steered = async {
+            loop {
+                let reply = client.send(&request, "").await;
+                assert_eq!(reply.headers.get("set-cookie"), None, "a suspicion changes no cookie");
+                if (reply.source() != first.source()) == is_suspected {
+                    break;
+                }
+            }
+        };
+        tokio::time::timeout(std::time::Duration::from_secs(60), is_steered).await.unwrap();
+    }
     for _ in 0..4 {
         let reply = client.send(&request, "").await;
         assert_eq!((reply.source(), reply.headers.get("set-cookie")), (first.source(), None));

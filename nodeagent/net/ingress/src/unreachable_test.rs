@@ -70,15 +70,20 @@ impl Scene {
 }
 
 #[tokio::test]
-async fn a_request_leaves_an_unreachable_endpoint_if_it_can_be_repeated() {
+async fn a_request_leaves_an_unreachable_endpoint_if_it_can_be_repeated_and_else_waits_while_that_serves() {
     let scene = Scene::new();
-    let ((get, _one), (post, _two)) = (scene.stuck("shop/").await, scene.stuck("POST shop/").await);
+    let ((get, _one), (post, mut paused)) = (scene.stuck("shop/").await, scene.stuck("POST shop/").await);
+    let (doomed, _three) = scene.stuck("POST shop/").await;
     let _other = scene.add_other().await;
     scene.cut_off();
-    assert_eq!([get.await.unwrap(), post.await.unwrap()], ["other", "502"]);
+    assert_eq!(get.await.unwrap(), "other");
     for _ in 0..4 {
         assert_eq!(scene.request("POST shop/").await.await.unwrap(), "other");
     }
+    paused.write_all(OK).await.unwrap();
+    assert_eq!(post.await.unwrap(), "first");
+    scene.cluster.endpoint("first", "web", scene.listener.local_addr().unwrap(), "ready: false");
+    assert_eq!(doomed.await.unwrap(), "502");
 }
 
 #[tokio::test]

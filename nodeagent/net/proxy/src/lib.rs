@@ -6,6 +6,7 @@
 //! [`Proxy`] runs in the node agent, and [`command`] runs it alone with kube-proxy's flags. `docs/cluster/services.md` describes the
 //! behaviour, which follows kube-proxy's nftables mode.
 
+mod challenge;
 pub mod command;
 mod config;
 mod flows;
@@ -27,3 +28,5 @@ pub const TABLE: &str = "fairlead-proxy";
 mod packets_test;
 #[cfg(test)]
 mod state_test;
+#[cfg(test)]
+mod unreachable_test;

@@ -21,27 +21,28 @@ use tokio_util::sync::CancellationToken;
 use crate::health::Health;
 use crate::{Config, NodePortAddresses, Proxy, TABLE};
 
-const A: &str = "{addresses: [100.64.0.2], nodeName: here}";
-const B: &str = "{addresses: [100.64.0.3], nodeName: here}";
-const FAR: &str = "{addresses: [100.64.1.2], nodeName: there}";
+pub(crate) const A: &str = "{addresses: [100.64.0.2], nodeName: here}";
+pub(crate) const B: &str = "{addresses: [100.64.0.3], nodeName: here}";
+pub(crate) const FAR: &str = "{addresses: [100.64.1.2], nodeName: there}";
 const PORTS: &str =
     "ports: [{name: t, port: 80, nodePort: 30080}, {name: u, port: 80, protocol: UDP, nodePort: 30080}]";
 /// How long a packet that must be dropped is given to arrive.
 const MOMENT: Duration = Duration::from_millis(150);
 
-struct Lab {
+pub(crate) struct Lab {
     cluster: Cluster,
-    node: Namespace,
+    pub(crate) node: Namespace,
     a: Namespace,
-    pod: Namespace,
-    outside: Namespace,
-    _others: [Namespace; 2],
+    pub(crate) pod: Namespace,
+    pub(crate) outside: Namespace,
+    pub(crate) far: Namespace,
+    _b: Namespace,
     running: Option<(CancellationToken, JoinHandle<()>, watch::Receiver<Health>)>,
     markers: u8,
-    unreachable: watch::Sender<Unreachable>,
+    pub(crate) unreachable: watch::Sender<Unreachable>,
 }
 
-fn config() -> Config {
+pub(crate) fn config() -> Config {
     let cluster_cidrs = vec!["100.64.0.0/16".parse().unwrap(), "fd00:64::/32".parse().unwrap()];
     Config {
         cluster_cidrs,
@@ -88,14 +89,15 @@ impl Lab {
             a,
             pod: client,
             outside,
-            _others: [b, far],
+            far,
+            _b: b,
             running: None,
             markers: 0,
             unreachable: watch::Sender::default(),
         }
     }
 
-    async fn started(config: Config) -> Lab {
+    pub(crate) async fn started(config: Config) -> Lab {
         let mut lab = Lab::new();
         lab.start(config);
         lab.settle().await;
@@ -117,7 +119,7 @@ impl Lab {
 
     /// Waits until all earlier changes are in the kernel, which they are when a later Service and its slice work. Then
     /// waits for the rest of that sync, which deletes stale flows and opens health check ports.
-    async fn settle(&mut self) {
+    pub(crate) async fn settle(&mut self) {
         self.markers += 1;
         let (name, ip) = (format!("marker-{}", self.markers), format!("10.0.255.{}", self.markers));
         self.service(&name, &format!("clusterIP: {ip}, ports: [{{name: t, port: 80}}]"), &[A]);
@@ -142,7 +144,7 @@ impl Lab {
     }
 
     /// The LoadBalancer `web`: 10.0.0.10, external IP 192.0.2.10, load balancer 192.0.2.20 and node port 30080.
-    async fn web(&mut self, more: &str, endpoints: &[&str]) {
+    pub(crate) async fn web(&mut self, more: &str, endpoints: &[&str]) {
         let spec = format!("type: LoadBalancer, clusterIP: 10.0.0.10, externalIPs: [192.0.2.10], {PORTS}, {more}");
         self.service("web", &spec, endpoints);
         let status =
@@ -151,26 +153,26 @@ impl Lab {
         self.settle().await;
     }
 
-    async fn set_endpoints(&mut self, endpoints: &[&str]) {
+    pub(crate) async fn set_endpoints(&mut self, endpoints: &[&str]) {
         let endpoints: Vec<Endpoint> = slice("web", endpoints).endpoints().iter().cloned().collect();
         self.cluster.edit("web-ipv4", |slice: &mut EndpointSlice| slice.set_endpoints(endpoints));
         self.settle().await;
     }
 }
 
-fn describe(outcome: Outcome) -> String {
+pub(crate) fn describe(outcome: Outcome) -> String {
     match outcome {
         Outcome::Reply { server, client } => format!("{server} from {client}"),
         other => format!("{other:?}"),
     }
 }
 
-async fn request(from: &Namespace, protocol: Protocol, port: u16, to: &str) -> String {
+pub(crate) async fn request(from: &Namespace, protocol: Protocol, port: u16, to: &str) -> String {
     describe(from.request(protocol, port, to.parse().unwrap(), PATIENCE).await)
 }
 
 /// The distinct outcomes of many new connections over TCP and UDP.
-async fn outcomes(from: &Namespace, to: &str) -> Vec<String> {
+pub(crate) async fn outcomes(from: &Namespace, to: &str) -> Vec<String> {
     let mut seen = BTreeSet::new();
     for protocol in [Tcp, Udp].repeat(30) {
         seen.insert(request(from, protocol, 0, to).await);
@@ -449,36 +451,4 @@ async fn a_health_check_port_stays_open_when_the_node_changes() {
     assert_eq!(health().await, "");
     assert_eq!(listener_inode(&lab.node, 30999), listener, "the port was closed and opened again");
     assert_eq!(lab.cluster.events(), [""; 0]);
-}
-
-#[tokio::test]
-async fn an_unreachable_endpoint_is_avoided_while_another_remains_and_loses_its_flows() {
-    fairlead_nft::skip_without_root!();
-    let mut lab = Lab::started(config()).await;
-    lab.web("", &[FAR]).await;
-    let (service, node_port) = ("10.0.0.10:80", "198.18.0.1:30080");
-    assert_eq!(request(&lab.pod, Udp, 4000, service).await, "far from 100.64.0.9");
-    let socket = lab.pod.inside(tokio::net::TcpSocket::new_v4).unwrap();
-    let mut established = socket.connect(service.parse().unwrap()).await.unwrap();
-    lab.unreachable.send_replace(Unreachable::from_iter([[100, 64, 1, 0].into()..=[100, 64, 1, 255].into()]));
-    lab.settle().await;
-    assert_eq!(outcomes(&lab.pod, service).await, ["far from 100.64.0.9"], "there is no other");
-
-    let far = lab.unreachable.send_replace(Unreachable::default());
-    lab.node.shell("ip route replace blackhole 100.64.1.2");
-    let stuck = [(&lab.pod, service), (&lab.outside, node_port)];
-    let stuck = stuck.map(|(from, to)| fairlead_task::spawn(from.request(Tcp, 0, to.parse().unwrap(), PATIENCE)));
-    lab.set_endpoints(&[A, FAR]).await;
-    lab.unreachable.send_replace(far);
-    for (request, expected) in stuck.into_iter().zip(["a from 100.64.0.9", "a from 198.18.0.1"]) {
-        assert_eq!(describe(request.await.unwrap()), expected);
-    }
-    eventually("the connection is reset", async || established.write_all(b"?").await.is_err()).await;
-    assert_eq!(request(&lab.pod, Udp, 4000, service).await, "a from 100.64.0.9");
-    assert_eq!(outcomes(&lab.outside, node_port).await, ["a from 198.18.0.1"]);
-
-    lab.node.shell("ip route replace 100.64.1.2 dev to-far");
-    lab.unreachable.send_replace(Unreachable::default());
-    lab.settle().await;
-    assert_eq!(outcomes(&lab.pod, service).await, ["a from 100.64.0.9", "far from 100.64.0.9"]);
 }

@@ -101,7 +101,8 @@ impl Proxy {
         }
     }
 
-    /// Makes the proxy avoid the endpoints at these addresses while their Service has others, and end the flows to them.
+    /// Makes new flows avoid the endpoints at these addresses while their Service has others. Established connections to such an
+    /// endpoint end once it is no longer listed as serving.
     #[must_use]
     pub fn avoiding(self, unreachable: watch::Receiver<Unreachable>) -> Proxy {
         Proxy { unreachable, ..self }
@@ -185,6 +186,8 @@ impl Proxy {
             let now = self.unreachable.borrow().clone();
             self.dirty.extend(now.affected_services(&self.avoided, &self.slices.lister()));
             self.avoided = now;
+            // An endpoint that the slices no longer have may still have connections.
+            self.state.suspect_all();
         }
     }
 
@@ -230,11 +233,9 @@ impl Proxy {
     }
 
     async fn delete_stale_flows(&mut self) {
-        if !self.state.suspects.is_empty() {
-            match flows::delete_stale(std::mem::take(&mut self.state.suspects)).await {
-                Ok(deleted) => self.metrics.deleted_flows.inc_by(deleted as u64),
-                Err(error) => tracing::warn!(%error, "cannot delete stale flows from conntrack"),
-            }
+        match flows::delete_stale(std::mem::take(&mut self.state.suspects), self.avoided.clone()).await {
+            Ok(deleted) => self.metrics.deleted_flows.inc_by(deleted as u64),
+            Err(error) => tracing::warn!(%error, "cannot delete stale flows from conntrack"),
         }
     }
 

@@ -158,7 +158,8 @@ impl Builder<'_> {
             return vec![text!("drop")];
         }
         if let Some((identity, seconds)) = &backends.affinity {
-            let rules = self.sticky(endpoints, identity, *seconds);
+            let displaced = if is_local { &[][..] } else { &backends.displaced[..] };
+            let rules = self.sticky(endpoints, displaced, identity, *seconds);
             return vec![self.goto("affinity", rules)];
         }
         // A map per protocol, because nft 1.0 cannot read a declaration with `th dport` back from the kernel.
@@ -188,15 +189,45 @@ impl Builder<'_> {
         )]
     }
 
-    /// Each endpoint has a set of its clients, which is deleted with it.
-    fn sticky(&mut self, endpoints: &[SocketAddr], identity: &str, seconds: u32) -> Vec<Text> {
+    /// Each endpoint has a set of its clients, which is deleted with it. The clients of a `displaced` one stay in its set and enter
+    /// no other, so they return to it. Meanwhile a hash of their address chooses.
+    fn sticky(
+        &mut self,
+        endpoints: &[SocketAddr],
+        displaced: &[SocketAddr],
+        identity: &str,
+        seconds: u32,
+    ) -> Vec<Text> {
         let Address { family, protocol, .. } = self.frontend.address;
-        let (mut known, mut new) = (Vec::new(), Vec::new());
-        for (index, endpoint) in endpoints.iter().enumerate() {
+        // Returns the match for an endpoint's clients, and the statement that adds one.
+        let clients = |items: &mut Vec<Item>, endpoint: &SocketAddr| {
             let set = Name::hashed("clients", &format!("{identity} {endpoint} {seconds}"));
-            self.items.push(Item::dynamic_set(&set, text!("type ", family.address_type()), seconds));
-            let (remember, dnat) = (text!("update @", set, " { ", family, " saddr } "), dnat(protocol, *endpoint));
-            known.push(text!(family, " saddr @", set, " ", remember, dnat));
+            items.push(Item::dynamic_set(&set, text!("type ", family.address_type()), seconds));
+            (text!(family, " saddr @", set, " "), text!("update @", set, " { ", family, " saddr } "))
+        };
+        let (mut known, mut new) = (Vec::new(), Vec::new());
+        if !displaced.is_empty() {
+            let by_hash = |(index, endpoint): (usize, &SocketAddr)| {
+                text!(
+                    "jhash ",
+                    family,
+                    " saddr mod ",
+                    endpoints.len(),
+                    " seed 1 == ",
+                    index,
+                    " ",
+                    dnat(protocol, *endpoint)
+                )
+            };
+            let stand_in = self.goto("stand-in", endpoints.iter().enumerate().map(by_hash).collect());
+            for endpoint in displaced {
+                let (is_client, remember) = clients(&mut self.items, endpoint);
+                known.push(text!(is_client, remember, stand_in));
+            }
+        }
+        for (index, endpoint) in endpoints.iter().enumerate() {
+            let ((is_client, remember), dnat) = (clients(&mut self.items, endpoint), dnat(protocol, *endpoint));
+            known.push(text!(is_client, remember, dnat));
             // The second rule serves new clients when the set is full.
             let chain = self.goto("endpoint", vec![text!(remember, dnat), dnat]);
             new.push(text!("numgen random mod ", endpoints.len() - index, " 0 ", chain));

@@ -121,6 +121,10 @@ pub(crate) struct Backends {
     pub(crate) serving: Vec<SocketAddr>,
     /// Those that this node cannot reach, if it reaches another. They are in none of the lists above.
     pub(crate) avoided: Vec<SocketAddr>,
+    /// Those that serve and that this node cannot reach, whether they are avoided or not.
+    pub(crate) suspected: Vec<SocketAddr>,
+    /// Those that `cluster` lacks only because some are avoided. Their clients keep their affinity.
+    pub(crate) displaced: Vec<SocketAddr>,
     /// Those that can be their own client on this node.
     pub(crate) hairpin: Vec<IpAddr>,
     /// With session affinity: a string that identifies the port, and the timeout in seconds.
@@ -184,17 +188,13 @@ impl Plan {
             let balancer_ips = plan.addresses("load balancer IP", accepting.map(|each| each.ip()));
             for cluster_ip in plan.cluster_ips.clone() {
                 let family = Family::of(cluster_ip);
-                let mut candidates = plan.candidates(host, family, service_port, slices);
+                let candidates = plan.candidates(host, family, service_port, slices);
                 all.extend(candidates.iter().map(|each| each.address.ip()));
                 ready_here.extend(
                     candidates.iter().filter(|each| each.is_ready && each.is_local).map(|each| each.address.ip()),
                 );
-                let avoided = take_unreachable(&mut candidates, unreachable);
-                let backends = Arc::new(Backends {
-                    affinity: affinity(service, service_port),
-                    avoided,
-                    ..select(host, &candidates)
-                });
+                let backends = select_reachable(host, candidates, unreachable);
+                let backends = Arc::new(Backends { affinity: affinity(service, service_port), ..backends });
                 let claims = std::iter::once((Role::ClusterIp, Some(cluster_ip), port))
                     .chain(port_number(service_port.node_port()).map(|port| (Role::NodePort, None, port)))
                     .chain(balancer_ips.iter().map(|ip| (Role::LoadBalancer, Some(*ip), port)))
@@ -311,11 +311,20 @@ fn allowed_sources(host: &Host, ranges: &[IpNet], balancer: IpAddr) -> Vec<IpNet
     networks(Family::of(balancer), ranges.into_iter().chain(includes_node.then(|| balancer.into())))
 }
 
-/// Removes the unreachable endpoints and returns them, unless no other one serves.
-fn take_unreachable(candidates: &mut Vec<Candidate<'_>>, unreachable: &Unreachable) -> Vec<SocketAddr> {
+/// Like [`select`], and avoids the unreachable endpoints unless no other one serves.
+fn select_reachable(host: &Host, mut candidates: Vec<Candidate<'_>>, unreachable: &Unreachable) -> Backends {
+    let unsuspecting = select(host, &candidates);
+    let suspected = unsuspecting.serving.iter().copied().filter(|each| unreachable.contains(each.ip())).collect();
     let is_unreachable = |each: &Candidate<'_>| !each.is_local && unreachable.contains(each.address.ip());
     let has_other = candidates.iter().any(|each| (each.is_ready || each.is_draining) && !is_unreachable(each));
-    candidates.extract_if(.., |each| has_other && is_unreachable(each)).map(|each| each.address).collect()
+    let avoided = candidates.extract_if(.., |each| has_other && is_unreachable(each));
+    let avoided = Vec::from_iter(avoided.map(|each| each.address));
+    if avoided.is_empty() {
+        return Backends { suspected, ..unsuspecting };
+    }
+    let backends = select(host, &candidates);
+    let displaced = unsuspecting.cluster.into_iter().filter(|each| backends.cluster.binary_search(each).is_err());
+    Backends { avoided, suspected, displaced: displaced.collect(), ..backends }
 }
 
 /// Ready endpoints are preferred to terminating ones, and topology hints narrow the ready ones.

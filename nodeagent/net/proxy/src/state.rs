@@ -80,10 +80,7 @@ impl State {
             }
             let stale = Stale::of(address.protocol, owner.as_ref());
             if stale != Stale::of(address.protocol, old_owner.as_ref()) {
-                match stale {
-                    Some(stale) => self.suspects.insert(*address, stale),
-                    None => self.suspects.remove(address),
-                };
+                self.suspects.insert(*address, stale);
             }
             for item in old_owner.iter().flat_map(|frontend| rules::frontend(&self.host, frontend)) {
                 self.table.remove(&item);
@@ -124,10 +121,10 @@ impl State {
         self.plans.insert(key.clone(), plan);
     }
 
-    /// Suspects every address, for when the kernel may have been without rules.
+    /// Suspects every address, for when the kernel may have been without rules, or other nodes have become unreachable.
     pub(crate) fn suspect_all(&mut self) {
         for (address, claims) in &self.claims {
-            self.suspects.extend(Stale::of(address.protocol, claims.values().next()).map(|stale| (*address, stale)));
+            self.suspects.insert(*address, Stale::of(address.protocol, claims.values().next()));
         }
     }
 }

@@ -29,7 +29,7 @@ use tokio::sync::watch;
 
 pub(crate) use address::set_probe_address;
 use detector::{Detector, TICK};
-use probe::{DISCARD_PORT, Prober, batch_socket};
+use probe::{DISCARD_PORT, NODE_PORT, Prober, batch_socket};
 use reboots::Reboots;
 pub(crate) use targets::Path;
 use targets::Targets;
@@ -39,7 +39,7 @@ use crate::problems::Problems;
 use crate::{Backend, Options, PeerStatus, Settings, Status};
 
 const PART: &str = "probes";
-/// An address that has missed this many echo requests is also probed with TCP.
+/// An address that has missed this many echo requests is also probed with TCP, and after twice as many on the discard port too.
 const CONNECT_AFTER_MISSES: u8 = 2;
 /// The most unreachable nodes that a status describes as problems. Its peers show all.
 const DESCRIBED_MAX: usize = 20;
@@ -198,7 +198,10 @@ fn probe(prober: &mut Prober, detector: &mut Detector, targets: &Targets) -> fai
     for (address, missed) in detector.tick() {
         prober.ping(&socket, address);
         if missed >= CONNECT_AFTER_MISSES {
-            prober.connect(SocketAddrV4::new(address, targets.servers.get(&address).copied().unwrap_or(DISCARD_PORT)));
+            prober.connect(SocketAddrV4::new(address, targets.servers.get(&address).copied().unwrap_or(NODE_PORT)));
+        }
+        if missed >= 2 * CONNECT_AFTER_MISSES && !targets.servers.contains_key(&address) {
+            prober.connect(SocketAddrV4::new(address, DISCARD_PORT));
         }
     }
     Ok(())

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use fairlead_cni::{During as _, Result};
 use fairlead_task::SpawnBoxed as _;
-use socket2::{Domain, Protocol, SockFilter, Socket, Type};
-use tokio::net::TcpStream;
+use socket2::{Domain, Protocol, SockFilter, SockRef, Socket, Type};
+use tokio::net::TcpSocket;
 use tokio::task::JoinSet;
 
-/// The discard port. Nothing needs to listen there, since a reset is a response too.
+/// The node agent's port, which firewalls must pass anyway. Nothing needs to listen there, since a reset is a response too.
+pub(super) const NODE_PORT: u16 = 10250;
+/// For a firewall that opens the node agent's port only to the servers.
 pub(super) const DISCARD_PORT: u16 = 9;
 const CONNECTIONS_MAX: usize = 128;
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(700);
@@ -64,7 +66,11 @@ impl Prober {
     pub(super) fn connect(&mut self, to: SocketAddrV4) {
         if self.connections.len() < CONNECTIONS_MAX {
             self.connections.spawn_boxed(async move {
-                let failure = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(to)).await.ok()?.err();
+                let socket = TcpSocket::new_v4().ok()?;
+                // A reset then takes the place of the handshake's last segment, so the server accepts nothing and logs nothing.
+                let options = SockRef::from(&socket);
+                options.set_linger(Some(Duration::ZERO)).and_then(|()| options.set_tcp_quickack(false)).ok()?;
+                let failure = tokio::time::timeout(CONNECT_TIMEOUT, socket.connect(to.into())).await.ok()?.err();
                 failure.is_none_or(|error| error.kind() == io::ErrorKind::ConnectionRefused).then_some(*to.ip())
             });
         }

@@ -121,6 +121,27 @@ fn a_node_that_ignores_echo_requests_is_reachable() {
 }
 
 #[test]
+fn a_limit_on_echo_requests_makes_no_node_unreachable_if_either_port_is_open() {
+    fairlead_nft::skip_without_root!();
+    std::thread::scope(|scope| {
+        for port in [NODE_PORT, DISCARD_PORT] {
+            scope.spawn(move || {
+                run(Encapsulation::Vxlan, Path::Tunnel, async |reachability, two| {
+                    let _listener =
+                        two.inside(|| std::net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, NODE_PORT))).unwrap();
+                    drop_packets(two, "input", &format!("tcp dport != {port}"));
+                    drop_packets(two, "input", "icmp type echo-request limit rate over 1/minute burst 1 packets");
+                    for _ in 0..2 {
+                        expect_no_change(reachability).await;
+                    }
+                    block_for_a_while(reachability, two, "udp dport 8472").await;
+                });
+            });
+        }
+    });
+}
+
+#[test]
 fn without_a_tunnel_the_nodes_own_address_counts_until_it_has_one_for_probes() {
     fairlead_nft::skip_without_root!();
     run(Encapsulation::None, Path::Routed, async |reachability, two| {

@@ -4,28 +4,29 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use futures::future::{BoxFuture, maybe_done};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 pub(super) fn unreachable() -> io::Error {
     io::Error::new(io::ErrorKind::HostUnreachable, "the endpoint's node is unreachable")
 }
 
-/// Once its token is cancelled, it fails instead of waiting. An end of file would make a cut response look complete.
+/// Once it is aborted, it fails instead of waiting. An end of file would make a cut response look complete.
 pub(super) struct Abortable {
     stream: TcpStream,
-    cancelled: Pin<Box<WaitForCancellationFutureOwned>>,
+    /// It stays ready.
+    aborted: BoxFuture<'static, ()>,
 }
 
 impl Abortable {
-    pub(super) fn new(stream: TcpStream, token: CancellationToken) -> Abortable {
-        Abortable { stream, cancelled: Box::pin(token.cancelled_owned()) }
+    pub(super) fn new(stream: TcpStream, aborted: impl Future<Output = ()> + Send + 'static) -> Abortable {
+        Abortable { stream, aborted: Box::pin(maybe_done(aborted)) }
     }
 
     fn or_abort<T>(&mut self, polled: Poll<io::Result<T>>, context: &mut Context<'_>) -> Poll<io::Result<T>> {
         match polled {
-            Poll::Pending => self.cancelled.as_mut().poll(context).map(|()| Err(unreachable())),
+            Poll::Pending => self.aborted.as_mut().poll(context).map(|()| Err(unreachable())),
             ready => ready,
         }
     }

@@ -122,7 +122,10 @@ async fn forward(
 
     let is_switching = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     let upgrade = upgrade.and_then(|(front, _)| Some((front, headers::upgrade(response.headers())?)));
-    if let Some(affinity) = affinity.filter(|_| preferred != Some(lease.endpoint())) {
+    // The client returns to an endpoint that is only suspected.
+    if let Some(affinity) =
+        affinity.filter(|_| preferred.is_none_or(|it| it != lease.endpoint() && !backend.avoids(it)))
+    {
         edits.push(HeaderEdit::Add(header::SET_COOKIE, affinity.cookie(lease.endpoint(), peer.is_tls)));
     }
     headers::strip_response(response.headers_mut());

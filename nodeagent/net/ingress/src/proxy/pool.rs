@@ -4,8 +4,8 @@
 //! limit of streams, which one stalled client can use up.
 //!
 //! A request of which nothing was sent is tried on another connection, whatever its method. One that may have arrived is
-//! repeated only if it is idempotent and has no body. A connection to an endpoint that is avoided as unreachable fails, so the
-//! same rules apply to its request.
+//! repeated only if it is idempotent and has no body. Only these two kinds leave an endpoint that is avoided as unreachable.
+//! Other requests, responses and tunnels wait for it, until it is also no longer listed as serving.
 
 use std::io;
 use std::net::SocketAddr;
@@ -187,26 +187,32 @@ impl Pool {
         transport: &Transport,
         is_http2: bool,
     ) -> io::Result<Stream> {
-        let token = backend.cancellation(address);
-        let connect = tokio::time::timeout(
-            transport.connect_timeout.unwrap_or(CONNECT_TIMEOUT),
-            super::identity::connect(address),
-        );
-        let stream = token.run_until_cancelled(connect).await.ok_or_else(abortable::unreachable)???;
-        stream.set_nodelay(true)?;
-        let mut stream: Stream = Box::new(Abortable::new(stream, token));
-        if let Some(tls) = &transport.tls {
-            stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.connect(stream, address.ip(), is_http2)).await??;
-        }
+        let dial = async {
+            let limit = transport.connect_timeout.unwrap_or(CONNECT_TIMEOUT);
+            let stream = tokio::time::timeout(limit, super::identity::connect(address)).await??;
+            stream.set_nodelay(true)?;
+            let mut stream: Stream = Box::new(Abortable::new(stream, backend.lost(address)));
+            if let Some(tls) = &transport.tls {
+                stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.connect(stream, address.ip(), is_http2)).await??;
+            }
+            io::Result::Ok(stream)
+        };
+        let stream = tokio::select! {
+            stream = dial => stream?,
+            () = backend.avoided(address) => return Err(abortable::unreachable()),
+        };
         self.state().unreachable.remove(&address);
         Ok(stream)
     }
 
-    /// Returns once the endpoint has been removed and does not respond to a new connection. One that terminates gracefully
-    /// accepts or refuses that, and keeps its requests.
+    /// Returns once the endpoint is avoided, or has been removed and does not respond to a new connection. One that terminates
+    /// gracefully accepts or refuses that, and keeps its requests.
     async fn vanished(&self, backend: &Backend, address: SocketAddr) {
         loop {
             tokio::time::sleep(REMOVAL_INTERVAL).await;
+            if backend.avoids(address) {
+                return;
+            }
             if backend.has_replaced(address)
                 && let Ok(permit) = self.permits.try_acquire()
             {
@@ -222,7 +228,11 @@ impl Pool {
         }
     }
 
-    fn avoid(&self, address: SocketAddr, error: &io::Error) {
+    fn avoid(&self, backend: &Backend, address: SocketAddr, error: &io::Error) {
+        // It would outlast the suspicion.
+        if backend.avoids(address) {
+            return;
+        }
         let mut state = self.state();
         let now = state.now;
         if state.unreachable.insert(address, now).is_none() {
@@ -241,7 +251,7 @@ impl Pool {
             let address = self.state().choose(backend, &tried)?;
             match self.dial(backend, address, transport, false).await {
                 Ok(stream) => return Some((stream, permit)),
-                Err(error) => self.avoid(address, &error),
+                Err(error) => self.avoid(backend, address, &error),
             }
             tried.push(address);
         }
@@ -294,6 +304,7 @@ impl Pool {
         for _ in 0..ATTEMPTS_MAX {
             let (address, pooled) = {
                 let mut state = self.state();
+                let preferred = preferred.and_then(|it| backend.or_stand_in(it));
                 let preferred = preferred.filter(|it| !tried.contains(it) && !state.unreachable.contains_key(it));
                 let Some(address) = preferred.or_else(|| state.choose(backend, &tried)) else {
                     return Err(if tried.is_empty() {
@@ -310,7 +321,7 @@ impl Pool {
                 None => match Box::pin(self.connect(backend, address, transport, is_http2, self.permit()?)).await {
                     Ok(link) => link,
                     Err(error) => {
-                        self.avoid(address, &error);
+                        self.avoid(backend, address, &error);
                         tried.push(address);
                         continue;
                     }
