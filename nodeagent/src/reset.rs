@@ -22,11 +22,15 @@ fn lock(root_dir: &Path) -> Result<(PathBuf, File), Error> {
 }
 
 /// Stops the embedded runtime's pods gracefully, within `limit`, and returns their number. The next agent restarts them.
+/// Before that, other nodes get the load balancers' addresses.
 ///
 /// # Errors
 /// If an agent is using the directory, or a pod cannot be stopped.
 pub async fn stop_pods(root_dir: &Path, shim_command: &[OsString], limit: Duration) -> Result<usize, Error> {
     let (root_dir, _lock) = lock(root_dir)?;
+    if let Err(error) = fairlead_net::hand_over_addresses(&root_dir).await {
+        tracing::warn!(%error, "cannot hand the load balancers' addresses over");
+    }
     let settings = embedded_settings(&root_dir, shim_command);
     if !settings.state_dir.exists() {
         return Ok(0);

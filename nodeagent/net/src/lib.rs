@@ -7,6 +7,7 @@
 
 mod announce;
 mod checks;
+mod conntrack;
 pub mod data_plane;
 mod gate;
 mod health;
@@ -24,9 +25,11 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 pub use fairlead_cni::{Attachment, Error, PluginList, netlink};
+pub use fairlead_nft::addresses;
 use fairlead_overlay::Encapsulation;
 use ipnet::{IpNet, Ipv4Net};
 
+pub use announce::hand_over_addresses;
 pub use network::Network;
 pub use reset::{Claim, reset};
 pub use rights::{cluster_objects, grant_rights, prepare_cluster};

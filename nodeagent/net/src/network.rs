@@ -282,7 +282,16 @@ impl Network {
             self.status.send_modify(|status| status.services = summary.is_synced.then_some(summary.services));
             problems.set("proxy", &summary.error);
         });
-        tokio::join!(report, spawned(proxy.run()));
+        let mut summary = proxy.summary();
+        let tune = async {
+            if summary.wait_for(|summary| summary.is_synced).await.is_ok() {
+                let cores = std::thread::available_parallelism().map_or(1, usize::from) as u64;
+                for error in crate::conntrack::tune("/proc/sys/net".as_ref(), cores) {
+                    tracing::warn!(%error, "connection tracking keeps a setting that can break connections");
+                }
+            }
+        };
+        tokio::join!(report, tune, spawned(proxy.run()));
     }
 
     async fn run_policy(&self, context: &Context, problems: &Problems<'_>, sandboxes: impl Fn() -> Vec<Sandbox>) {

@@ -181,7 +181,7 @@ async fn a_client_on_the_link_follows_the_address_from_node_to_node() {
     lab.nodes[1]
         .namespace
         .shell(&format!("ip neighbour replace {WEB} lladdr 02:00:00:00:00:01 nud reachable dev uplink"));
-    set_ready(1, "Unknown");
+    set_ready(1, "False");
     lab.expect_owner(1).await;
     set_ready(1, "True");
     lab.expect_owner(0).await;
@@ -345,7 +345,7 @@ async fn an_address_leaves_a_node_that_is_cut_off_and_one_with_a_stale_cache() {
     lab.assign("web", WEB);
     lab.nodes[0].stop();
     lab.nodes[0].start(&lab.cluster);
-    current.edit_status("n1", |it: &mut Node| it.set_status(node(1, "Unknown").status().clone()));
+    current.edit_status("n1", |it: &mut Node| it.set_status(node(1, "False").status().clone()));
     lab.expect_owner(1).await;
 }
 
@@ -496,4 +496,44 @@ async fn a_node_of_a_copy_reports_the_originals_address_and_leaves_it_alone() {
         tokio::time::sleep(Duration::from_millis(200)).await;
         assert_eq!(lab.nodes[0].addresses(), [WEB]);
     }
+}
+
+#[tokio::test]
+async fn a_holder_with_two_interfaces_is_replaced_without_an_apiserver() {
+    fairlead_nft::skip_without_root!();
+    let mut lab = Lab::start(2);
+    let path = lab.nodes[0].namespace.path();
+    lab.client
+        .shell(&format!("ip link add wifi type veth peer name wlan0 netns {path}; ip link set wifi master lan up"));
+    lab.nodes[0].namespace.shell("ip link set wlan0 up");
+    lab.assign("web", WEB);
+    lab.expect_owner(0).await;
+    // For two of the holder's probes, and then for one of the watcher's, which both interfaces answer.
+    tokio::time::sleep(Duration::from_millis(2_500)).await;
+    lab.nodes[0].stop();
+    lab.cluster.respond("GET services/web", Some(parse::<Service>("metadata: {name: web}").into_object()));
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    lab.client.shell("ip link set n1 nomaster; ip link set wifi nomaster");
+    eventually("the other node stands in", async || lab.nodes[1].addresses() == [WEB]).await;
+}
+
+#[tokio::test]
+async fn an_address_leaves_a_node_that_is_cordoned_or_shuts_down() {
+    fairlead_nft::skip_without_root!();
+    let mut lab = Lab::start(2);
+    lab.assign("web", WEB);
+    lab.expect_owner(0).await;
+    for is_cordoned in [true, false] {
+        lab.cluster.edit("n1", |node: &mut Node| node.spec_mut().set_unschedulable(is_cordoned));
+        lab.expect_owner(usize::from(is_cordoned)).await;
+    }
+    let machine = &mut lab.nodes[0];
+    machine.stop();
+    let record = machine.directory.path().join("record");
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let thread = machine.namespace.inside(|| std::thread::spawn(move || runtime().block_on(crate::hand_over(&record))));
+    eventually("the offer has ended", async || thread.is_finished()).await;
+    thread.join().unwrap().unwrap();
+    assert!(machine.held().is_empty());
+    lab.expect_owner(1).await;
 }

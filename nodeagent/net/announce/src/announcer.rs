@@ -29,7 +29,7 @@ use crate::election::TICK;
 use crate::holder::Holder;
 use crate::identity::ClusterId;
 use crate::kernel::{self, Addresses};
-use crate::owner::{Balancer, Member, hash, version};
+use crate::owner::{Balancer, Grace, Member, hash, version};
 use crate::{TABLE, guard, record};
 
 /// How often the kernel's state is checked.
@@ -53,6 +53,7 @@ struct Announcer<'a> {
     last_node_change: u64,
     /// The resource version of the last change of an IPAddress.
     last_claim_change: u64,
+    grace: Grace,
     guard: Table,
     /// Whether the kernel may have the table, also from an earlier process. A node with no address in its subnets has none.
     may_have_guard: bool,
@@ -90,6 +91,7 @@ async fn announce(node: &str, context: &Context, records: &watch::Sender<Record>
         nodes: context.informer(),
         last_node_change: 0,
         last_claim_change: 0,
+        grace: Grace::default(),
         guard: Table::new(TABLE),
         may_have_guard: true,
         holder,
@@ -266,7 +268,7 @@ impl Announcer<'_> {
     /// Adds this node's ranks to `view`, and returns the addresses in its subnets, each with the interface's index. An address
     /// that belongs to a machine is left out and added to `problems`.
     async fn rank(
-        &self,
+        &mut self,
         netlink: &Netlink,
         addresses: &Addresses,
         balancers: Vec<Balancer>,
@@ -283,7 +285,9 @@ impl Announcer<'_> {
         if near.is_empty() {
             return Ok(usable);
         }
-        let members: Vec<_> = self.nodes.lister().list().iter().map(|node| Member::of(node)).collect();
+        let mut members: Vec<_> = self.nodes.lister().list().iter().map(|node| Member::of(node)).collect();
+        self.grace.apply(&mut members, tokio::time::Instant::now().into_std());
+        view.is_cordoned = members.iter().any(|member| member.is_cordoned && member.name == self.node);
         let gateways = kernel::gateways(netlink).await?;
         for (balancer, at) in near {
             let (address, rank) = (balancer.address, balancer.rank(self.node, at.address, &members));

@@ -9,19 +9,22 @@ use std::net::Ipv4Addr;
 use nix::libc;
 use socket2::{Domain, SockAddr, SockAddrStorage, Socket, Type};
 
-use crate::election::{Frame, Message, Priority};
+use crate::election::{Extension, Frame, Message, Priority};
 use crate::identity::ClusterId;
 
 /// The EtherType of ARP, and the start of a packet for IPv4 over Ethernet.
 const HEADER: [u8; 8] = [8, 6, 0, 1, 8, 0, 6, 4];
 const REQUEST: [u8; 2] = [0, 1];
 const MAGIC: [u8; 4] = *b"FLD1";
+/// Begins an [`Extension`]: one byte of flags, and the aliases. A frame still fits into the 128 bytes that release 0.5.0 reads.
+const EXTENSION_MAGIC: [u8; 4] = *b"FLD2";
+const LEAVING: u8 = 1;
 const RECEIVE_BUFFER_BYTES: usize = 2 << 20;
 /// The most frames that one call reads.
 const FRAMES_MAX: usize = 4096;
 
 /// A broadcast frame.
-pub(crate) fn encode(Frame { sender, address, message, cluster }: Frame) -> Vec<u8> {
+pub(crate) fn encode(Frame { sender, address, message, cluster, extension }: Frame) -> Vec<u8> {
     let source = if message == Message::Announcement { address } else { Ipv4Addr::UNSPECIFIED };
     let mut frame =
         [&[0xff; 6][..], &sender, &HEADER, &REQUEST, &sender, &source.octets(), &[0; 6], &address.octets()].concat();
@@ -36,6 +39,10 @@ pub(crate) fn encode(Frame { sender, address, message, cluster }: Frame) -> Vec<
     frame.extend(MAGIC.into_iter().chain([kind]));
     frame.extend([priority.nodes, priority.service, priority.score].into_iter().flat_map(u64::to_be_bytes));
     frame.extend([cluster.created, cluster.current, cluster.previous].into_iter().flat_map(u64::to_be_bytes));
+    if extension != Extension::default() {
+        frame.extend(EXTENSION_MAGIC.into_iter().chain([if extension.is_leaving { LEAVING } else { 0 }]));
+        frame.extend(extension.aliases.as_flattened());
+    }
     frame
 }
 
@@ -45,13 +52,20 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     Some(*first)
 }
 
+fn extension(bytes: &[u8]) -> Option<Extension> {
+    let rest = &mut bytes.strip_prefix(&EXTENSION_MAGIC)?;
+    let [flags] = take(rest)?;
+    Some(Extension { is_leaving: flags & LEAVING != 0, aliases: [take(rest)?, take(rest)?, take(rest)?, take(rest)?] })
+}
+
 /// `None` for another program's probe, and for what is not ARP.
 pub(crate) fn decode(frame: &[u8]) -> Option<Frame> {
     let rest = &mut frame.get(12..)?.strip_prefix(&HEADER)?.get(REQUEST.len()..)?;
     let (sender, source) = (take(rest)?, Ipv4Addr::from(take::<4>(rest)?));
     let (_, target) = (take::<6>(rest)?, Ipv4Addr::from(take::<4>(rest)?));
     if !source.is_unspecified() {
-        return Some(Frame { sender, address: source, message: Message::Announcement, cluster: ClusterId::default() });
+        let (cluster, extension) = Default::default();
+        return Some(Frame { sender, address: source, message: Message::Announcement, cluster, extension });
     }
     let [kind] = take(rest).filter(|magic| *magic == MAGIC).and_then(|_| take(rest))?;
     let mut number = || take(rest).map(u64::from_be_bytes);
@@ -65,7 +79,7 @@ pub(crate) fn decode(frame: &[u8]) -> Option<Frame> {
         4 => Message::Withdrawn(priority.service),
         _ => return None,
     };
-    Some(Frame { sender, address: target, message, cluster })
+    Some(Frame { sender, address: target, message, cluster, extension: extension(rest).unwrap_or_default() })
 }
 
 /// Sends and receives the ARP packets of one Ethernet interface.

@@ -6,12 +6,15 @@
 //!
 //! Only the first four in rank withdraw an address. A node among them that hears the withdrawal also closes the address to its own
 //! pods, if it has read the API since its start. A confirmation outweighs withdrawals for 10 s.
+//!
+//! The addresses of one silent holder share one probe in each tick, so the traffic for a dead node does not grow with their number.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use crate::election::{Election, Frame, Message, Priority, Standing, WATCHERS};
+use crate::election::{Election, Extension, Frame, HardwareAddress, Message, Priority, Standing, WATCHERS};
 use crate::identity::{ClusterId, Membership};
+use crate::isolation::Isolation;
 
 /// In how many ticks a withdrawal is sent unasked, because a frame can be lost.
 const REPEATS: u32 = 10;
@@ -37,6 +40,8 @@ pub(crate) struct View {
     pub(crate) claims_version: u64,
     /// The addresses that some node may hold.
     pub(crate) open: BTreeMap<Ipv4Addr, Open>,
+    /// Whether this node is.
+    pub(crate) is_cordoned: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -125,9 +130,14 @@ pub(crate) struct Decisions {
     nodes: u64,
     /// The interfaces on which another node was heard.
     heard: BTreeSet<u32>,
+    /// By the interface.
+    isolation: BTreeMap<u32, Isolation>,
+    is_leaving: bool,
     /// The ticks that are left of [`GRACE_TICKS`].
     grace: u32,
     ticks_since_update: u32,
+    /// Chooses the address for a shared probe, so that each has its turn.
+    ticks: usize,
 }
 
 impl Decisions {
@@ -140,9 +150,17 @@ impl Decisions {
             cluster,
             nodes: 0,
             heard: BTreeSet::new(),
+            isolation: BTreeMap::new(),
+            is_leaving: false,
             grace,
             ticks_since_update: 0,
+            ticks: 0,
         }
+    }
+
+    /// Offers all addresses to the other nodes, from the next update without caches on.
+    pub(crate) fn leave(&mut self) {
+        (self.is_leaving, self.grace) = (true, 0);
     }
 
     pub(crate) fn record(&self) -> Record {
@@ -194,14 +212,14 @@ impl Decisions {
         let mut watched = held.clone();
         if let Some(view) = view {
             self.cluster.observe(view.cluster);
-            (self.nodes, self.grace) = (view.nodes, 0);
+            (self.nodes, self.grace, self.is_leaving) = (view.nodes, 0, view.is_cordoned);
             let ranked = view.open.iter().filter(|(_, open)| open.rank.is_some_and(|(rank, _)| rank < WATCHERS));
             watched.extend(ranked.map(|(address, _)| *address));
         }
         for address in watched {
             self.entries.entry(address).or_default();
         }
-        let (nodes, cluster) = (self.nodes, self.cluster);
+        let (nodes, cluster, is_leaving) = (self.nodes, self.cluster, self.is_leaving);
         for (address, entry) in &mut self.entries {
             entry.interface = interface_of(*address);
             let is_held = held.contains(address);
@@ -223,7 +241,9 @@ impl Decisions {
                 (entry.cached, entry.confirmed) = (cached, 0);
             }
             entry.standing = open.and_then(|Open { version: service, rank }| {
-                rank.map(|(rank, score)| Standing { rank, priority: Priority { nodes, service, score }, cluster })
+                let (rank, score) = rank?;
+                let priority = Priority { nodes, service, score };
+                Some(Standing { rank, priority, cluster, is_leaving, is_isolated: false })
             });
             if entry.candidacy().is_some() {
                 entry.election.observe(is_held);
@@ -245,6 +265,12 @@ impl Decisions {
 
     /// Takes a frame of another machine.
     pub(crate) fn hear(&mut self, interface: u32, frame: Frame) {
+        let isolation = self.isolation.entry(interface).or_default();
+        if frame.message != Message::Announcement && self.cluster.classify(frame.cluster) != Membership::Foreign {
+            isolation.hear_node();
+        }
+        let is_isolated = isolation.is_isolated();
+        self.entries.values_mut().for_each(|entry| entry.election.notice(frame.sender));
         let Some(entry) = self.entries.get_mut(&frame.address).filter(|it| it.interface == Some(interface)) else {
             return;
         };
@@ -263,7 +289,7 @@ impl Decisions {
         }
         let is_ignored = self.grace > 0 && matches!(frame.message, Message::Request(_));
         if let Some(own) = entry.candidacy().filter(|_| !is_ignored) {
-            entry.election.hear(frame, own);
+            entry.election.hear(frame, Standing { is_isolated, ..own });
         }
     }
 
@@ -275,23 +301,50 @@ impl Decisions {
         if self.ticks_since_update > UPDATE_TICKS_MAX {
             self.entries.values_mut().for_each(|entry| entry.standing = None);
         }
-        let (mut frames, cluster) = (Vec::new(), self.cluster);
+        self.isolation.values_mut().for_each(Isolation::tick);
+        let (mut frames, cluster, is_leaving) = (Vec::new(), self.cluster, self.is_leaving);
+        let mut shared = BTreeMap::<(u32, HardwareAddress), Vec<Frame>>::new();
         for (&address, entry) in &mut self.entries {
             let withdrawal = (entry.repeats > 0).then(|| Message::Withdrawn(entry.withdrawal()));
             (entry.repeats, entry.confirmed) = (entry.repeats.saturating_sub(1), entry.confirmed.saturating_sub(1));
+            let isolation = entry.interface.map(|it| self.isolation.entry(it).or_default());
+            let is_isolated = isolation.as_ref().is_some_and(|it| it.is_isolated());
+            let (was_holding, has_heard) =
+                (entry.election.is_holding(), entry.interface.is_some_and(|it| self.heard.contains(&it)));
             let message = match entry.candidacy() {
-                Some(own) => entry.election.tick(own, entry.interface.is_some_and(|it| self.heard.contains(&it))),
+                Some(own) => entry.election.tick(Standing { is_isolated, ..own }, has_heard),
                 None => std::mem::take(&mut entry.election).is_holding().then_some(Message::Released),
             };
+            if let Some(isolation) = isolation.filter(|_| !was_holding && entry.election.is_holding()) {
+                isolation.take_address();
+            }
+            let Some(interface) = entry.interface else { continue };
             for message in withdrawal.into_iter().chain(message) {
-                frames.extend(entry.interface.map(|it| (it, Frame { sender: [0; 6], address, message, cluster })));
+                let is_leaving = is_leaving && matches!(message, Message::Holding(_));
+                let extension = Extension { is_leaving, ..Extension::default() };
+                let frame = Frame { sender: [0; 6], address, message, cluster, extension };
+                match (message, entry.election.silent_holder()) {
+                    (Message::Probe(_) | Message::Request(_), Some(holder)) => {
+                        shared.entry((interface, holder)).or_default().push(frame);
+                    }
+                    _ => frames.push((interface, frame)),
+                }
+            }
+        }
+        self.ticks = self.ticks.wrapping_add(1);
+        for ((interface, _), mut probes) in shared {
+            let chosen = self.ticks % probes.len();
+            frames.push((interface, probes.swap_remove(chosen)));
+            for probe in probes {
+                self.entries.entry(probe.address).and_modify(|entry| entry.election.share_probe());
             }
         }
         frames
     }
 
-    /// A frame could not be sent, so the silence proves nothing.
-    pub(crate) fn failed_to_send(&mut self, address: Ipv4Addr) {
-        self.entries.entry(address).and_modify(|entry| entry.election.restart_probing());
+    /// A frame could not be sent, so the silence on its interface proves nothing.
+    pub(crate) fn failed_to_send(&mut self, interface: u32) {
+        let entries = self.entries.values_mut().filter(|entry| entry.interface == Some(interface));
+        entries.for_each(|entry| entry.election.restart_probing());
     }
 }

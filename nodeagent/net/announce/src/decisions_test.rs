@@ -10,8 +10,9 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
 use crate::decisions::{Decisions, Open, Record, Versions, View};
-use crate::election::{Frame, Message, Priority};
+use crate::election::{Extension, Frame, Message, Priority};
 use crate::identity::ClusterId;
+use crate::isolation::HOLD_DOWN_TICKS;
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 52);
 const ORIGINAL: ClusterId = ClusterId { created: 10, current: 7, previous: 0 };
@@ -23,6 +24,10 @@ const SECOND: u32 = 10;
 const LIFETIME: u32 = 60 * SECOND;
 /// For how long a running agent may serve a closed Service while a current node is on its link.
 const CLOSING: u32 = 3 * SECOND;
+
+fn frame(message: Message, cluster: ClusterId) -> Frame {
+    Frame { sender: [1; 6], address: ADDRESS, message, cluster, extension: Extension::default() }
+}
 
 /// A cluster's objects, or a node's copy of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -124,7 +129,7 @@ impl World {
         let arrives = !self.nodes[from].is_off_link && !self.nodes[to].is_off_link && !self.random.random_bool(0.02);
         // Plain ARP names no cluster.
         let cluster = if frame.message == Message::Announcement { ClusterId::default() } else { frame.cluster };
-        self.nodes[to].inbox.extend(arrives.then_some(Frame { sender: [from as u8; 6], cluster, ..frame }));
+        self.nodes[to].inbox.extend(arrives.then_some(Frame { sender: [from as u8 + 1; 6], cluster, ..frame }));
         arrives
     }
 
@@ -155,8 +160,7 @@ impl World {
         if node.is_old {
             let holds = node.cache.map_or(was_held, |cache| cache.open.is_some() && rank(cache) == 0);
             node.lifetime = if holds { LIFETIME } else { 0 };
-            let frame = Frame { sender: [0; 6], address: ADDRESS, message: Message::Announcement, cluster: ORIGINAL };
-            return Vec::from_iter((holds && !was_held).then_some(frame));
+            return Vec::from_iter((holds && !was_held).then(|| frame(Message::Announcement, ORIGINAL)));
         }
         let view = node.cache.map(|cache| {
             let open = |version| (ADDRESS, Open { version, rank: Some((rank(cache), !(rank(cache) as u64))) });
@@ -166,6 +170,7 @@ impl World {
                 claims: BTreeMap::from_iter(cache.claim.map(|version| (ADDRESS, cache.emptied.unwrap_or(version)))),
                 claims_version: cache.last_claim_change,
                 open: BTreeMap::from_iter(cache.open.map(open)),
+                is_cordoned: false,
             }
         });
         decisions.update(view.as_ref(), &BTreeSet::from_iter(was_held.then_some(ADDRESS)), |_| Some(INTERFACE));
@@ -305,6 +310,8 @@ fn a_closed_service_is_not_served_and_an_open_address_ends_with_one_holder() {
             }
         }
         world.run(10 * SECOND);
+        world.check(world.holders().len() == usize::from(world.api.open.is_some()), "there is not one holder");
+        world.run(HOLD_DOWN_TICKS);
         let holder = world.api.open.map(|_| world.api.first);
         world.check(world.holders() == Vec::from_iter(holder), "the first in rank is not the only holder");
         // The client can miss a move if a link was lost, or the earlier release took part. The former holder then forwards.
@@ -396,7 +403,7 @@ fn holder(cluster: ClusterId) -> Decisions {
 
 /// Whether the node holds the address that many seconds after it has heard the message.
 fn stays(decisions: &mut Decisions, message: Message, cluster: ClusterId, seconds: u32) -> bool {
-    decisions.hear(INTERFACE, Frame { sender: [1; 6], address: ADDRESS, message, cluster });
+    decisions.hear(INTERFACE, frame(message, cluster));
     (0..seconds * SECOND).for_each(|_| drop(decisions.tick()));
     !decisions.held().is_empty()
 }

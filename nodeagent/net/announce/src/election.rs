@@ -7,6 +7,8 @@
 //! - The next ones probe when the holder falls silent, and stand in for it, the later in rank the later.
 //! - The holder probes too. Of two holders the lower releases the address, and so does one whose rival gives no priority.
 //! - A node that has seen fewer changes of the Nodes than the holder has its turn after all others.
+//! - A node that has been [isolated](crate::isolation) states no version of the Nodes, and so loses to any that was not.
+//! - A holder that is leaving offers the address, and keeps it until the next in rank requests it. It has its turn after all others.
 //! - A holder that gave no priority may have fallen silent because the Service is closed. So an apiserver must confirm the Service.
 //! - Another cluster's priorities mean nothing here. Its holder keeps the address, and its nodes have the first turns when that one
 //!   dies. Of two clusters that both hold the address, the older one keeps it.
@@ -22,7 +24,7 @@ pub(crate) const TICK: Duration = Duration::from_millis(100);
 /// How many nodes watch an address.
 pub(crate) const WATCHERS: usize = 4;
 /// Between the holder's probes, and between its announcements.
-const HEARTBEAT_TICKS: u32 = 10;
+pub(crate) const HEARTBEAT_TICKS: u32 = 10;
 const ANNOUNCEMENTS: u32 = 3;
 /// The silence after which the first in rank probes, and that after which the others do.
 const QUIET_TICKS: [u32; 2] = [5, HEARTBEAT_TICKS + 2];
@@ -39,6 +41,8 @@ const RIVAL_TICKS: u32 = 8;
 const IGNORED_MAX: u32 = 60;
 
 pub(crate) type HardwareAddress = [u8; 6];
+/// A node's further interfaces on the link, which answer for its addresses too. Unused places are zeros, and come last.
+pub(crate) type Aliases = [HardwareAddress; 4];
 
 /// Decides between two nodes. The newer cache wins, so that a node which has lost the apiservers gives way.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,6 +75,14 @@ pub(crate) struct Frame {
     pub(crate) message: Message,
     /// An announcement is plain ARP, and does not carry it.
     pub(crate) cluster: ClusterId,
+    pub(crate) extension: Extension,
+}
+
+/// What a holder adds to its priority. Release 0.5.0 neither sends nor reads it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Extension {
+    pub(crate) is_leaving: bool,
+    pub(crate) aliases: Aliases,
 }
 
 /// This node's position among those that may hold the address, from 0.
@@ -79,6 +91,19 @@ pub(crate) struct Standing {
     pub(crate) rank: usize,
     pub(crate) priority: Priority,
     pub(crate) cluster: ClusterId,
+    /// Whether it is cordoned or shutting down.
+    pub(crate) is_leaving: bool,
+    pub(crate) is_isolated: bool,
+}
+
+impl Standing {
+    /// The priority that it sends and compares. Nodes of all releases compare alike, so lowering it needs no agreement.
+    fn stated(self) -> Priority {
+        let Priority { nodes, service, score } = self.priority;
+        // The rest of the score still decides between two that are leaving.
+        let score = if self.is_leaving { score & u64::from(u32::MAX) } else { score };
+        Priority { nodes: if self.is_isolated { 0 } else { nodes }, service, score }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -92,6 +117,18 @@ struct Waiting {
     is_foreign: bool,
     /// Whether an apiserver has confirmed the Service during the probes that are `missed`.
     is_confirmed: bool,
+    /// The ticks since a holder that is leaving has offered the address, or since a better node has requested it.
+    offered: Option<u32>,
+    sharing: Sharing,
+}
+
+/// Whether a probe for another address of the same holder counts for this one. It does while the whole machine is silent.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Sharing {
+    #[default]
+    Possible,
+    Used,
+    Disproved,
 }
 
 /// The last other machine that was heard to hold the address.
@@ -100,9 +137,15 @@ enum LastHolder {
     #[default]
     None,
     /// A node that has given its priority, and so withdraws the address when its Service is closed.
-    Peer(HardwareAddress),
+    Peer(HardwareAddress, Aliases),
     /// A node of an earlier release or of another cluster, or a machine that is no node.
     Other,
+}
+
+impl LastHolder {
+    fn is_peer_with(self, interface: HardwareAddress) -> bool {
+        matches!(self, LastHolder::Peer(first, aliases) if first == interface || aliases.contains(&interface))
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -151,7 +194,7 @@ impl Election {
     pub(crate) fn needs_confirmation(&self, own: Standing) -> bool {
         let is_explained = match self.last_holder {
             LastHolder::None => own.rank == 0,
-            LastHolder::Peer(_) => true,
+            LastHolder::Peer(..) => true,
             LastHolder::Other => false,
         };
         self.waiting.missed >= MISSES_IF_FREE && !is_explained && !self.waiting.is_confirmed
@@ -175,8 +218,27 @@ impl Election {
         (self.waiting.missed, self.waiting.is_confirmed) = (0, false);
     }
 
+    /// The node that this one probes for, if probes for that node's other addresses may take the place of these.
+    pub(crate) fn silent_holder(&self) -> Option<HardwareAddress> {
+        let LastHolder::Peer(holder, _) = self.last_holder else { return None };
+        (self.waiting.quiet.is_some() && self.waiting.sharing != Sharing::Disproved).then_some(holder)
+    }
+
+    /// The last probe was left out in favour of another one for [`Election::silent_holder`].
+    pub(crate) fn share_probe(&mut self) {
+        self.waiting.sharing = Sharing::Used;
+    }
+
+    /// A machine has sent a frame about any address.
+    pub(crate) fn notice(&mut self, sender: HardwareAddress) {
+        if self.waiting.sharing == Sharing::Used && self.last_holder.is_peer_with(sender) {
+            self.waiting.sharing = Sharing::Disproved;
+            self.restart_probing();
+        }
+    }
+
     /// Takes a frame of another machine.
-    pub(crate) fn hear(&mut self, Frame { sender, message, cluster, .. }: Frame, own: Standing) {
+    pub(crate) fn hear(&mut self, Frame { sender, message, cluster, extension, .. }: Frame, own: Standing) {
         let is_from_holder = matches!(message, Message::Holding(_) | Message::Announcement);
         let membership = own.cluster.classify(cluster);
         if membership != Membership::Own && !is_from_holder {
@@ -191,27 +253,37 @@ impl Election {
             _ => {}
         }
         match message {
-            Message::Holding(_) if membership != Membership::Foreign => self.last_holder = LastHolder::Peer(sender),
-            _ if is_from_holder && self.last_holder != LastHolder::Peer(sender) => self.last_holder = LastHolder::Other,
+            Message::Holding(_) if membership != Membership::Foreign => {
+                self.last_holder = LastHolder::Peer(sender, extension.aliases);
+            }
+            _ if is_from_holder && !self.last_holder.is_peer_with(sender) => self.last_holder = LastHolder::Other,
             _ => {}
         }
         let is_outranked = match (message, membership) {
             // The rival ignores the priority of a node without an identity.
             (Message::Holding(_), _) if cluster.is_known() && !own.cluster.is_known() => true,
-            (Message::Request(other) | Message::Holding(other), Membership::Own) => other > own.priority,
+            (Message::Request(other) | Message::Holding(other), Membership::Own) => other > own.stated(),
             (Message::Holding(_), Membership::Foreign) => cluster < own.cluster,
             _ => false,
         };
         let Some(holding) = &mut self.holding else {
             let is_ignored = message == Message::Announcement && own.rank == 0;
             let ignored = if is_ignored { self.waiting.ignored.saturating_add(1) } else { 0 };
+            let (offered, is_offer) = (self.waiting.offered, extension.is_leaving && !is_foreign);
             match message {
                 _ if is_from_holder => {
-                    self.waiting = Waiting { quiet: Some(0), ignored, is_foreign, ..Waiting::default() };
+                    let offered =
+                        if message == Message::Announcement { offered } else { is_offer.then(|| offered.unwrap_or(0)) };
+                    self.waiting = Waiting { quiet: Some(0), ignored, is_foreign, offered, ..Waiting::default() };
                 }
-                Message::Released => self.waiting = Waiting::default(),
+                Message::Released => self.waiting = Waiting { offered, ..Waiting::default() },
+                // Of two that accept an offer, the better one goes on.
+                Message::Request(other) if self.is_successor(own) && other.score < own.priority.score => {}
                 // The first in rank is alive, and takes the address if it is free.
-                Message::Request(_) if own.rank > 0 => self.restart_probing(),
+                Message::Request(_) if own.rank > 0 || own.is_leaving => {
+                    self.waiting.offered = offered.map(|_| 0);
+                    self.restart_probing();
+                }
                 _ => {}
             }
             return;
@@ -245,7 +317,7 @@ impl Election {
         if let Some(conflict) = &mut holding.conflict {
             (conflict.quiet, conflict.anonymous) = (conflict.quiet + 1, conflict.anonymous + 1);
             if conflict.quiet <= SETTLED_TICKS {
-                return Some(Message::Holding(own.priority));
+                return Some(Message::Holding(own.stated()));
             }
             // Clients may have learned the rival's hardware address.
             (holding.conflict, holding.announcements, holding.ticks) = (None, ANNOUNCEMENTS, 0);
@@ -253,7 +325,7 @@ impl Election {
         self.holders_nodes = 0;
         holding.ticks = (holding.ticks + 1) % HEARTBEAT_TICKS;
         match holding.ticks {
-            1 => Some(Message::Holding(own.priority)),
+            1 => Some(Message::Holding(own.stated())),
             // Only after a probe that no rival has answered.
             2 if holding.announcements > 0 => {
                 holding.announcements -= 1;
@@ -263,11 +335,21 @@ impl Election {
         }
     }
 
-    /// The rank, unless this node's cache is behind. It would forward to old endpoints, and may itself be no longer ready.
-    /// Another cluster's address is taken only after all turns of that cluster's nodes.
+    /// The rank, unless this node is leaving or its cache is behind. It would then forward to old endpoints, and may itself be no
+    /// longer ready. Another cluster's address is taken only after all turns of that cluster's nodes.
+    fn usual_turn(&self, own: Standing) -> usize {
+        let is_late = own.is_leaving || own.priority.nodes < self.holders_nodes;
+        own.rank + WATCHERS * if self.waiting.is_foreign { 2 } else { usize::from(is_late) }
+    }
+
+    /// Whether the nodes with earlier turns have left an offer to this one.
+    fn is_successor(&self, own: Standing) -> bool {
+        !own.is_leaving
+            && self.waiting.offered.is_some_and(|ticks| ticks >= MISSES_PER_RANK * self.usual_turn(own) as u32)
+    }
+
     fn turn(&self, own: Standing) -> usize {
-        let rounds = if self.waiting.is_foreign { 2 } else { usize::from(own.priority.nodes < self.holders_nodes) };
-        own.rank + rounds * WATCHERS
+        if self.is_successor(own) { 0 } else { self.usual_turn(own) }
     }
 
     fn has_waited_enough(&self, turn: usize) -> bool {
@@ -279,17 +361,21 @@ impl Election {
         let is_first = self.turn(own) == 0;
         // A request makes the others wait, and the confirmation may never come.
         let is_request = is_first && !self.needs_confirmation(own);
-        let Waiting { quiet, missed, .. } = &mut self.waiting;
-        *quiet = quiet.map(|ticks| ticks.saturating_add(1));
+        let only_lacks_confirmation = self.has_waited_enough(self.turn(own));
+        let Waiting { quiet, missed, offered, .. } = &mut self.waiting;
+        [*quiet, *offered] = [*quiet, *offered].map(|count| count.map(|ticks| ticks.saturating_add(1)));
         if own.rank >= WATCHERS || quiet.is_some_and(|ticks| ticks <= QUIET_TICKS[usize::from(!is_first)]) {
             return None;
         }
-        if is_first || has_heard {
+        if is_first || own.rank == 0 || has_heard {
             *missed = missed.saturating_add(1);
         } else {
             // It only looks for another node, at the pace of heartbeats.
             *quiet = Some(0);
         }
-        Some(if is_request { Message::Request(own.priority) } else { Message::Probe(own.priority) })
+        if only_lacks_confirmation && !missed.is_multiple_of(HEARTBEAT_TICKS) {
+            return None;
+        }
+        Some(if is_request { Message::Request(own.stated()) } else { Message::Probe(own.stated()) })
     }
 }

@@ -7,7 +7,7 @@ use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 
 use crate::arp;
-use crate::election::{Election, Frame, Message, Priority, Standing};
+use crate::election::{Election, Extension, Frame, Message, Priority, Standing};
 use crate::identity::ClusterId;
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 52);
@@ -80,7 +80,8 @@ impl Link {
     }
 
     fn deliver(&mut self, from: usize, to: usize, message: Message) -> bool {
-        let frame = Frame { sender: [from as u8; 6], address: ADDRESS, message, cluster: self.nodes[from].cluster };
+        let (cluster, extension) = (self.nodes[from].cluster, Extension::default());
+        let frame = Frame { sender: [from as u8 + 1; 6], address: ADDRESS, message, cluster, extension };
         let (side, node) = (self.nodes[from].side, &mut self.nodes[to]);
         let arrives = node.side == side && node.agent != Agent::Dead && !self.random.random_bool(0.02);
         node.inbox.extend((arrives && node.agent == Agent::Running).then(|| arp::encode(frame)));
@@ -115,7 +116,7 @@ impl Link {
             }
             (Agent::Running, Some(rank)) => {
                 let priority = Priority { nodes: node.version, service: 0, score: !(at as u64) };
-                let own = Standing { rank, priority, cluster: node.cluster };
+                let own = Standing { rank, priority, cluster: node.cluster, is_leaving: false, is_isolated: false };
                 node.election.observe(node.is_held);
                 for frame in node.inbox.drain(..).filter_map(|frame| arp::decode(&frame)) {
                     node.election.hear(frame, own);
@@ -327,10 +328,16 @@ fn of_two_clusters_the_older_keeps_the_address_even_on_another_node() {
 fn the_format_of_a_frame_is_fixed_and_a_cut_one_is_ignored() {
     let message = Message::Holding(Priority { nodes: 3, service: 4, score: 5 });
     let cluster = ClusterId { created: 6, current: 7, previous: 8 };
-    let frame = arp::encode(Frame { sender: [2; 6], address: ADDRESS, message, cluster });
+    let plain = Frame { sender: [2; 6], address: ADDRESS, message, cluster, extension: Extension::default() };
+    let frame = arp::encode(plain);
     let hex = String::from_iter(frame.iter().map(|byte| format!("{byte:02x}")));
     let packet = "ffffffffffff0202020202020806000108000604000102020202020200000000000000000000c0000234";
     assert_eq!(hex, format!("{packet}464c443102{}", [3, 4, 5, 6, 7, 8].map(|n| format!("{n:016}")).concat()));
     assert!((0..frame.len()).all(|length| arp::decode(&frame[..length]).is_none()));
     crate::fuzz_arp(&frame);
+    let extended =
+        Frame { extension: Extension { is_leaving: true, aliases: [[9; 6], [0; 6], [0; 6], [0; 6]] }, ..plain };
+    let bytes = arp::encode(extended);
+    assert_eq!(bytes, [&frame[..], b"FLD2\x01", &[9; 6], &[0; 18]].concat());
+    assert_eq!([arp::decode(&bytes), arp::decode(&bytes[..bytes.len() - 1])], [Some(extended), Some(plain)]);
 }

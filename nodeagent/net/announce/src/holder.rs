@@ -9,7 +9,7 @@ use fairlead_cni::{During as _, Result};
 
 use crate::arp::Link;
 use crate::decisions::{Decisions, Record, View};
-use crate::election::{Frame, HardwareAddress};
+use crate::election::{Aliases, Frame, HardwareAddress, Message};
 use crate::kernel::{self, Addresses, RENEW_BELOW_SECONDS};
 
 #[derive(Debug)]
@@ -20,14 +20,16 @@ pub(crate) struct Holder {
     /// By the interface's index. One that is not Ethernet has none, and there the first in rank hears no other holder.
     links: BTreeMap<u32, Link>,
     hardware: BTreeMap<u32, HardwareAddress>,
+    /// For each of `links`, the other interfaces on that link: those in its subnet, and those that were heard there.
+    neighbours: BTreeMap<u32, BTreeSet<u32>>,
     /// Whether there is nothing to do in a tick.
     pub(crate) is_idle: bool,
 }
 
 impl Holder {
     pub(crate) fn new(record: Record) -> Holder {
-        let decisions = Decisions::new(record);
-        Holder { decisions, held: BTreeSet::new(), links: BTreeMap::new(), hardware: BTreeMap::new(), is_idle: false }
+        let (held, links, hardware, neighbours) = Default::default();
+        Holder { decisions: Decisions::new(record), held, links, hardware, neighbours, is_idle: false }
     }
 
     /// Follows the caches and the kernel, and releases the addresses that this node may no longer serve. Returns the problems.
@@ -47,7 +49,12 @@ impl Holder {
         let (used, mut problems) = (self.decisions.interfaces(), Vec::new());
         self.is_idle = used.is_empty();
         self.links.retain(|index, _| used.contains(index));
+        self.neighbours.retain(|index, _| used.contains(index));
         for at in kernel.own.iter().filter(|at| used.contains(&at.index) && self.hardware.contains_key(&at.index)) {
+            let neighbours = self.neighbours.entry(at.index).or_default();
+            neighbours.retain(|index| self.hardware.contains_key(index));
+            neighbours
+                .extend(kernel.own.iter().filter(|it| it.address.trunc() == at.address.trunc()).map(|it| it.index));
             if let Entry::Vacant(vacant) = self.links.entry(at.index) {
                 match Link::open(at.index).during(format_args!("open an ARP socket on {}", at.interface)) {
                     Ok(link) => _ = vacant.insert(link),
@@ -100,21 +107,33 @@ impl Holder {
         Ok(())
     }
 
+    fn aliases(&self, index: u32) -> Aliases {
+        let others = self.neighbours.get(&index).into_iter().flatten().filter(|other| **other != index);
+        let mut others = others.filter_map(|other| self.hardware.get(other).copied());
+        std::array::from_fn(|_| others.next().unwrap_or_default())
+    }
+
     /// One tick of all elections.
     pub(crate) async fn tick(&mut self) -> Result<()> {
         for (index, link) in &self.links {
-            // Another interface of this node may be on the same link, and answer too.
-            for frame in link.receive().filter(|frame| self.hardware.values().all(|own| *own != frame.sender)) {
-                self.decisions.hear(*index, frame);
+            for frame in link.receive() {
+                // Another interface of this node may be on the same link, and answer too.
+                match self.hardware.iter().find(|(_, own)| **own == frame.sender) {
+                    Some((other, _)) => _ = self.neighbours.entry(*index).or_default().insert(*other),
+                    None => self.decisions.hear(*index, frame),
+                }
             }
         }
         let frames = self.decisions.tick();
         self.follow().await?;
-        for (index, frame) in frames {
+        for (index, mut frame) in frames {
+            if matches!(frame.message, Message::Holding(_)) {
+                frame.extension.aliases = self.aliases(index);
+            }
             if let Some((link, &sender)) = self.links.get(&index).zip(self.hardware.get(&index))
                 && link.send(Frame { sender, ..frame }).is_err()
             {
-                self.decisions.failed_to_send(frame.address);
+                self.decisions.failed_to_send(index);
             }
         }
         Ok(())

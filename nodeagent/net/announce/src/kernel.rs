@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use fairlead_cni::netlink::{LOOPBACK, Netlink, unless};
 use fairlead_cni::{During as _, Result};
+use fairlead_nft::addresses::ANNOUNCED_LABEL as LABEL;
 use futures::TryStreamExt as _;
 use ipnet::Ipv4Net;
 use nix::errno::Errno;
@@ -16,8 +17,6 @@ use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute};
 
 use crate::election::HardwareAddress;
 
-/// Marks the announced addresses: `ip address show label lo:fairlead`.
-const LABEL: &str = "lo:fairlead";
 /// A little more than the time after which a silent node counts as not ready.
 const LIFETIME_SECONDS: u32 = 60;
 /// An address with less time left is renewed.

@@ -15,13 +15,18 @@ mod election;
 #[cfg(test)]
 mod election_test;
 mod guard;
+mod hand_over;
 mod holder;
 mod identity;
+mod isolation;
 mod kernel;
+#[cfg(test)]
+mod link_test;
 mod owner;
 mod record;
 
 pub use announcer::{run, run_with_record};
+pub use hand_over::hand_over;
 pub use kernel::remove_addresses;
 
 /// The name of this crate's table in the `inet` family.

@@ -1,7 +1,8 @@
 //! Which addresses may be announced, and by which node. No I/O.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
 
 use fairlead_client::typed::Cached;
 use fairlead_nft::Protocol;
@@ -11,21 +12,48 @@ use fairlead_typed::discovery_v1::{EndpointConditions, EndpointSlice};
 use ipnet::Ipv4Net;
 
 const EXCLUDED_LABEL: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
+/// How long a node keeps its rank after its readiness has become unknown.
+const GRACE: Duration = Duration::from_secs(15);
 
 /// What the choice of an owner needs to know about a Node.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) name: String,
     pub(crate) addresses: Vec<Ipv4Addr>,
+    pub(crate) is_cordoned: bool,
     is_eligible: bool,
+    /// Whether it would be eligible, had the API heard of it.
+    is_unheard: bool,
+}
+
+/// When this process last saw each node eligible.
+///
+/// A server that was cut off returns with all other nodes marked as unknown, and they need some seconds to correct that. Waiting
+/// for them costs nothing, because the address of a node that is really dead has long moved.
+#[derive(Debug, Default)]
+pub(crate) struct Grace(BTreeMap<String, Instant>);
+
+impl Grace {
+    pub(crate) fn apply(&mut self, members: &mut [Member], now: Instant) {
+        self.0.retain(|_, seen| now - *seen < GRACE);
+        for member in members {
+            if member.is_eligible {
+                self.0.insert(member.name.clone(), now);
+            }
+            member.is_eligible |= member.is_unheard && self.0.contains_key(&member.name);
+        }
+    }
 }
 
 impl Member {
     pub(crate) fn of(node: &Node) -> Member {
+        let is_wanted = !node.is_terminating() && node.label(EXCLUDED_LABEL).is_none();
         Member {
             name: node.name().to_owned(),
             addresses: node.status().addresses().iter().filter_map(|each| each.address().parse().ok()).collect(),
-            is_eligible: node.is_ready() && !node.is_terminating() && node.label(EXCLUDED_LABEL).is_none(),
+            is_cordoned: node.spec().unschedulable(),
+            is_eligible: is_wanted && node.is_ready(),
+            is_unheard: is_wanted && node.status().condition("Ready").is_some_and(|it| it.status() == "Unknown"),
         }
     }
 
@@ -125,7 +153,13 @@ mod tests {
     }
 
     fn members(numbers: impl IntoIterator<Item = u8>) -> Vec<Member> {
-        let member = |n| Member { name: format!("n{n}"), addresses: vec![[192, 0, 2, n].into()], is_eligible: true };
+        let member = |n| Member {
+            name: format!("n{n}"),
+            addresses: vec![[192, 0, 2, n].into()],
+            is_cordoned: false,
+            is_eligible: true,
+            is_unheard: false,
+        };
         numbers.into_iter().map(member).collect()
     }
 
@@ -143,6 +177,23 @@ mod tests {
         assert_eq!(["n1", "n2", "n3"].map(count), [75, 98, 81], "nodes of different versions must agree");
         for (old, new) in before.iter().zip(owners("192.0.2.0/24", &members([1, 2]))) {
             assert!(new.is_some() && (*old == new || old.as_deref() == Some("n3")), "{old:?} {new:?}");
+        }
+    }
+
+    #[test]
+    fn a_node_that_was_ready_keeps_its_rank_for_a_while_unless_it_reports_otherwise() {
+        let (mut grace, begun) = (Grace::default(), Instant::now());
+        for (seconds, ready, expected) in [
+            (0, "Unknown", false),
+            (1, "True", true),
+            (2, "False", false),
+            (15, "Unknown", true),
+            (16, "Unknown", false),
+        ] {
+            let node = format!("metadata: {{name: n1}}\nstatus: {{conditions: [{{type: Ready, status: '{ready}'}}]}}");
+            let mut members = [Member::of(&parse::<Node>(&node))];
+            grace.apply(&mut members, begun + Duration::from_secs(seconds));
+            assert_eq!(members[0].is_eligible, expected, "after {seconds} s");
         }
     }
 
