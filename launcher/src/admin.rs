@@ -26,7 +26,7 @@ use crate::secrets::Secrets;
 use crate::server::admin_client;
 use crate::state::{CLUSTER, DataDir, ServerState};
 use crate::token::{Role, Token};
-use crate::{membership, trust};
+use crate::{membership, removed_servers, trust};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Long enough for an election, and for the store to see that a member is back.
@@ -301,6 +301,15 @@ async fn remove_server(data: &DataDir, name: &str) -> Result<()> {
             "there is no server {name:?}; for an agent use `kubectl delete node`"
         )));
     }
+    let address = match secrets.has_external_store {
+        true => registration::address_of(&record.client, name).await?,
+        false => {
+            membership::list(&record.client).await?.iter().find(|it| Some(it.id) == id).and_then(membership::address)
+        }
+    };
+    // After an interrupted removal, only the Node has it.
+    let reported = node.iter().flat_map(|node| node.status().addresses()).find(|it| it.type_() == "InternalIP");
+    let address = address.or_else(|| reported?.address().parse().ok());
     retry("the removal", REMOVAL_PATIENCE, async || {
         if secrets.has_external_store {
             registration::remove(&record.client, name).await?;
@@ -312,6 +321,9 @@ async fn remove_server(data: &DataDir, name: &str) -> Result<()> {
                 .member_remove(member.id)
                 .await
                 .during("remove the member, which needs a majority of the others to run")?;
+        }
+        if let Some(address) = address {
+            removed_servers::set(&admin, address, true).await?;
         }
         if node.is_none() {
             return Ok(());

@@ -27,6 +27,7 @@ use crate::error::{During as _, Error, Result, repeat, retry};
 use crate::flags::{self, NODE_IDENTITY, Node};
 use crate::host::{self, APISERVER_PORT, BALANCER_PORT, LOOPBACK, NODE_HEALTH_PORT, NODE_PORT, https};
 use crate::join::{self, Cluster};
+use crate::known_servers;
 use crate::options::{AgentOptions, Common};
 use crate::server_list;
 use crate::state::{AgentState, DataDir};
@@ -124,6 +125,7 @@ async fn load_or_join(data: &DataDir, options: &Common) -> Result<AgentState> {
                 bootstrap_token,
                 cluster_cidr: cluster.cluster_cidr,
                 servers,
+                new_server: None,
                 is_joining: true,
             }
         }
@@ -144,8 +146,7 @@ async fn load_or_join(data: &DataDir, options: &Common) -> Result<AgentState> {
         state.bootstrap_token = token.bootstrap();
     }
     if let Some(server) = server {
-        state.servers.retain(|known| *known != server);
-        state.servers.insert(0, server);
+        known_servers::prefer(&mut state, server);
     }
     data.save(&state)?;
     Ok(state)
@@ -177,7 +178,7 @@ async fn serve(
     Resolved::save(data, &Extra::default(), Some(node_flags()));
     supervisor.start(Component::NodeAgent, node_flags(), GiveUp::BeforeFirstRun);
 
-    let saved = RefCell::new(state.clone());
+    let (saved, given) = (RefCell::new(state.clone()), options.server()?);
     let announce = async {
         wait_for_node(data).await?;
         if state.is_joining {
@@ -221,7 +222,7 @@ async fn serve(
         let watch = async {
             tokio::join!(
                 balancer.serve(&listener),
-                watch_servers(data, &saved, &balancer),
+                watch_servers(data, &saved, given.as_deref(), &balancer, &client),
                 address::watch(address, async || address::working(&balancer).await, on_new_address),
                 watch_clock(supervisor),
             )
@@ -257,13 +258,28 @@ async fn watch_clock(supervisor: &Supervisor) {
     }
 }
 
-/// Checks the servers, and saves their list when it changes. Never returns.
-async fn watch_servers(data: &DataDir, saved: &RefCell<AgentState>, balancer: &Balancer) {
+/// Checks the servers, and saves their list when it changes. `given` is `--server`, and `client` uses the balancer. Never returns.
+async fn watch_servers(
+    data: &DataDir,
+    saved: &RefCell<AgentState>,
+    given: Option<&str>,
+    balancer: &Balancer,
+    client: &Client,
+) {
     let state = saved.borrow().clone();
+    let (client_of, mut new_server) = (|server: &str| connect(data, &state, server), state.new_server.clone());
     loop {
-        balancer.check(&|server| connect(data, &state, server).map_err(|error| error.to_string())).await;
+        if let Some(server) = &new_server
+            && let Ok(client) = client_of(server)
+            && known_servers::switch_to(server, balancer, &client).await
+        {
+            new_server = None;
+        }
+        balancer.check(&|server| client_of(server).map_err(|error| error.to_string())).await;
+        known_servers::forget_removed(given, balancer, client).await;
         let servers = balancer.servers();
-        let is_changed = std::mem::replace(&mut saved.borrow_mut().servers, servers.clone()) != servers;
+        let new = AgentState { servers: servers.clone(), new_server: new_server.clone(), ..saved.borrow().clone() };
+        let is_changed = saved.replace(new) != *saved.borrow();
         let stored = if is_changed { data.save(&*saved.borrow()) } else { Ok(()) };
         if let Err(error) = stored.and(server_list::write(data, &servers)) {
             tracing::warn!(%error, "cannot save the list of servers");

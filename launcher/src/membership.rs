@@ -3,7 +3,7 @@
 //! Each step follows from the current list of members, so a call with an unknown outcome is settled by the next list.
 //! No member is ever removed here; `fairlead member replace` leaves a learner that a joining server takes over.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use fairlead_client::etcd::{self, Client, Identity, Tls, kv, pb};
@@ -34,6 +34,11 @@ fn connect_to(secrets: &Secrets, urls: &[String]) -> Result<Client> {
 
 pub(crate) async fn list(client: &Client) -> Result<Vec<pb::Member>> {
     Ok(client.member_list(true).await.during("list the store's members")?.members)
+}
+
+/// The address of a member's server.
+pub(crate) fn address(member: &pb::Member) -> Option<IpAddr> {
+    member.peer_ur_ls.iter().find_map(|url| Some(url.strip_prefix("https://")?.parse::<SocketAddr>().ok()?.ip()))
 }
 
 /// The id of a learner at `url` that has never started, or `None` if one has to be added.

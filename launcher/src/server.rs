@@ -29,7 +29,8 @@ use crate::supervisor::{GiveUp, Supervisor};
 use crate::token::Role;
 use crate::trust::{self, Authorities};
 use crate::{
-    approver, archive, archive_health, clock, encryption, join, manifests, membership, objects, pool_notice, restore,
+    approver, archive, archive_health, clock, encryption, join, manifests, membership, objects, pool_notice,
+    removed_servers, restore,
 };
 
 /// A node that has run before then starts without this server's control plane.
@@ -244,6 +245,7 @@ async fn serve(
         let (manifests, authorities) =
             (data.file("manifests"), async || Ok(Authorities::of(&keyring.secrets.borrow())));
         let label = async || objects::label_roles(&admin, &state.name, datastore.is_none()).await;
+        let reinstate = async || removed_servers::set(&admin, state.address, false).await;
         let has_archive = datastore.is_none() && archive::location(options).is_some();
         tokio::select! {
             result = announce => result,
@@ -251,6 +253,7 @@ async fn serve(
             never = servers.follow(&keyring), if !options.disable_agent => match never {},
             never = keyring.follow() => match never {},
             never = repeat("follow the cluster's settings", shared::INTERVAL, follow_settings), if !secrets.is_hub => match never {},
+            never = repeat("read the list of removed servers", ADDRESS_CHECK_INTERVAL, reinstate), if !secrets.is_hub => match never {},
             never = manifests::follow(&admin, &manifests) => match never {},
             never = trust::follow(data, &admin, &state.name, authorities), if !options.disable_agent => match never {},
             never = repeat("give the Node its roles", ROLE_CHECK_INTERVAL, label), if !options.disable_agent => match never {},

@@ -107,6 +107,9 @@ pub(crate) struct AgentState {
     pub(crate) cluster_cidr: String,
     /// `HOST:PORT` of the servers: the one in use, and then the most recently listed.
     pub(crate) servers: Vec<String>,
+    /// A `--server` that was not among them. Once it has accepted this agent, it replaces them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) new_server: Option<String>,
     /// The Node has not been registered yet, so another machine may still take the name.
     #[serde(default)]
     pub(crate) is_joining: bool,

@@ -42,6 +42,11 @@ pub(crate) async fn addresses(client: &Client) -> Result<Vec<IpAddr>> {
     entries.iter().map(|entry| Ok(decode(entry)?.address)).collect()
 }
 
+/// The address of a listed server.
+pub(crate) async fn address_of(client: &Client, name: &str) -> Result<Option<IpAddr>> {
+    get(client, format!("{NAMES}{name}")).await?.map(|entry| Ok(decode(&entry)?.address)).transpose()
+}
+
 fn name_taken(name: &str, other: Registration) -> Error {
     Error::permanent(format_args!(
         "the cluster already has a server named {name}, at {}; set --node-name, or if this machine replaces that one, \
