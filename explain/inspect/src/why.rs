@@ -136,7 +136,19 @@ async fn read(session: &Session, query: &Query) -> Result<Fact, Error> {
             Ok(Fact::Lines(page.and_then(|page| deleter(&page.entries)).into_iter().collect()))
         }
         Query::UnreachableNodes { node } => Ok(unreachable_nodes(session, node).await),
+        Query::NodeConnection { node } => {
+            Ok(Fact::Lines(connection_failure(session, node).await.into_iter().collect()))
+        }
         _ => Err(Error::Invalid(format!("cannot run the query {query:?}"))),
+    }
+}
+
+/// Any other error, such as a missing right, says nothing about the connection.
+async fn connection_failure(session: &Session, node: &str) -> Option<String> {
+    let path = fairlead_client::typed::resource::<Node>().path("", node, "proxy") + "/healthz";
+    match tokio::time::timeout(NODE_TIMEOUT, session.client.get_raw(path, String::new(), "*/*")).await {
+        Ok(result) => Some(chain(&result.err()?)).filter(|cause| cause.contains("error trying to reach service")),
+        Err(_) => Some(format!("no response within {} s", NODE_TIMEOUT.as_secs())),
     }
 }
 

@@ -28,6 +28,8 @@ pub enum Query {
     RecentLog { namespace: String, pod: String, container: String },
     /// One line for each node that this one cannot reach over the pods' network; no objects if it lacks the built-in network.
     UnreachableNodes { node: String },
+    /// One line with the failure if the apiserver cannot connect to the node's port, or none.
+    NodeConnection { node: String },
 }
 
 /// The result of a [`Query`].

@@ -1,4 +1,5 @@
-//! Ready nodes that other nodes cannot reach over the pods' network. No object shows that, so some nodes are asked.
+//! Ready nodes that other nodes cannot reach over the pods' network, or that the apiserver cannot connect to. No object shows
+//! that, so some nodes are asked.
 
 use fairlead_typed::core_v1::Node;
 
@@ -19,6 +20,31 @@ fn advice(cx: &Context, node: &Node) -> Fix {
 
 /// For a node that is Ready. What cannot be read is noted, but leaves the verdict alone.
 pub(super) fn node(cx: &Context, node: &Node) -> Option<Report> {
+    match (pods(cx, node), connection(cx, node)) {
+        (Some(pods), Some(connection)) => {
+            Some(pods.evidence([connection.summary].into_iter().chain(connection.evidence)))
+        }
+        (pods, connection) => pods.or(connection),
+    }
+}
+
+/// A node behind NAT is Ready, because it opens its own connections.
+fn connection(cx: &Context, node: &Node) -> Option<Report> {
+    let port = Some(node.status().daemon_endpoints().kubelet_endpoint().port()).filter(|port| *port > 0)?;
+    let failure = cx.in_depth(|| cx.lines(Query::NodeConnection { node: node.name().to_owned() }).first())?;
+    let summary = format!(
+        "the apiserver cannot connect to port {port} of {}, so logs and exec fail there; it may be behind NAT or a firewall",
+        id(node)
+    );
+    let advice = "then let the servers reach its address, as through a VPN; there is no reverse tunnel";
+    Some(
+        suspect("KubeletUnreachable", summary)
+            .evidence([failure.clone()])
+            .fix(cx.on("describe", node, &[]).advice(advice)),
+    )
+}
+
+fn pods(cx: &Context, node: &Node) -> Option<Report> {
     cx.aside(|| {
         let all = cx.all::<Node>("")?;
         let ready = || all.iter().copied().filter(|each| each.is_ready());
@@ -54,10 +80,12 @@ mod tests {
     use super::super::{Fact, Facts, Verdict};
     use super::*;
 
-    /// Explains the first of the nodes `a` to `c`. Each has the nodes that it cannot reach, or `?` if it does not respond.
+    /// Explains the first of the nodes `a` to `c`. Each has the nodes that it cannot reach, or `?` if it does not respond, or
+    /// `!` if the apiserver cannot connect to it.
     fn explain(views: [&str; 3]) -> Report {
-        let nodes =
-            ["a", "b", "c"].map(|it| object("Node", it, "", "status: {conditions: [{type: Ready, status: 'True'}]}"));
+        let status =
+            "status: {conditions: [{type: Ready, status: 'True'}], daemonEndpoints: {kubeletEndpoint: {Port: 10250}}}";
+        let nodes = ["a", "b", "c"].map(|it| object("Node", it, "", status));
         let mut facts = Facts::new(Instant { seconds: 2_000_000_000, nanos: 0 }, "kubectl");
         loop {
             let query = match facts.explain(&nodes[0]) {
@@ -66,9 +94,10 @@ mod tests {
             };
             let fact = match &query {
                 Query::UnreachableNodes { node } => match views[usize::from(node.as_bytes()[0] - b'a')] {
-                    "?" => Fact::Unavailable("no response".to_owned()),
+                    "?" | "!" => Fact::Unavailable("no response".to_owned()),
                     view => Fact::Lines(view.chars().map(String::from).collect()),
                 },
+                Query::NodeConnection { .. } if views[0] == "!" => Fact::Lines(vec!["timed out".to_owned()]),
                 Query::List { resource, .. } if resource.starts_with("Node.") => Fact::Objects(nodes.to_vec()),
                 _ => Fact::Objects(Vec::new()),
             };
@@ -83,11 +112,13 @@ mod tests {
             (["?", "a", "?"], Verdict::Problem, "cannot be reached from b"),
             (["b", "a", ""], Verdict::Suspect, "cannot be reached from b"),
             (["b", "ac", "b"], Verdict::Suspect, "node/a cannot reach the pods on b"),
+            (["!", "", ""], Verdict::Suspect, "behind NAT"),
             (["", "", "?"], Verdict::Healthy, "is Ready"),
         ] {
             let report = explain(views);
             assert!(report.verdict == verdict && report.summary.contains(summary), "{views:?}: {report}");
         }
+        assert!(explain(["!", "a", "a"]).to_string().contains("behind NAT"));
         assert!(explain(["", "", "?"]).remarks.contains(&"not checked: no response".to_owned()));
     }
 }
