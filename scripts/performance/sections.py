@@ -44,8 +44,12 @@ def failover(it):
             ("ingress", "requests to an Ingress fail for"),
             ("load-balancer", "a load balancer's address is dead for"),
             ("api", "pods' calls to the API fail for"),
+            ("udp", "a UDP client with a fixed port gets no response for"),
+            ("two-nodes", "in a cluster of two, requests fail for"),
+            ("keep-alive", "a client on a kept-alive connection waits for"),
         ]:
-            it.alone("power-loss", "server-power-loss", route, f"the leading server loses power: {what}", millis, ("ours_at_most", 5000))
+            bound = None if route == "keep-alive" else ("ours_at_most", 5000)
+            it.alone("power-loss", "server-power-loss", route, f"the leading server loses power: {what}", millis, bound)
     return "{etcd} and {kubernetes}"
 
 

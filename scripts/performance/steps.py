@@ -35,7 +35,7 @@ class Step:
 TABLE = [
     ("failover", 5, f"failover {UPSTREAM} --only store-kill,store-pause,store-restart,api-store-kill", "--repetitions 5", "--repetitions 1"),
     ("controllers", 3, f"failover {UPSTREAM} --only controllers-kill,controllers-stop", "--repetitions 3", "--repetitions 1"),
-    ("power-loss", 3, "failover --only server-power-loss", "--repetitions 1", None),
+    ("power-loss", 4, "failover --only server-power-loss", "--repetitions 1", None),
     (
         "store",
         7,

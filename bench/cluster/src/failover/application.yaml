@@ -15,7 +15,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata: {name: web, namespace: default}
-spec: {clusterIP: 10.43.0.80, selector: {app: web}, ports: [{port: 80}]}
+spec: {clusterIP: 10.43.0.80, selector: {app: web}, ports: [{name: http, port: 80}, {name: tcp, port: 81}, {name: udp, port: 81, protocol: UDP}]}
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress

@@ -1,4 +1,4 @@
-//! The cluster of `server-power-loss`: three servers and an agent with default flags, on machines made of namespaces.
+//! The cluster of `server-power-loss`: servers and an agent with default flags, on machines made of namespaces.
 //!
 //! The first server leads the store and the controllers. The calling thread is a client on the machines' subnet.
 
@@ -22,13 +22,14 @@ use crate::image;
 use crate::programs::on_path;
 
 const NAMES: [&str; 4] = ["n1", "n2", "n3", "n4"];
-const SERVERS: u8 = 3;
+pub(super) const SERVERS: u8 = 3;
 /// The first server's data directory, in the sandbox's.
 const DATA: &str = "n1/lib/fairlead/server";
 const FIRST_MAC: &str = "02:00:00:00:00:01";
 /// A hash chooses the node of each address, so several are needed to give one to the first server.
 const LOAD_BALANCERS: usize = 24;
 const CLIENT_COMMAND: &[u8] = b"/busybox\0sleep\x00999998\0";
+const WEB_COMMAND: &[u8] = b"/busybox\0httpd\0-f\0-h\0/\0";
 
 /// The address of machine `number`, which counts from 1.
 pub(super) fn address(number: u8) -> Ipv4Addr {
@@ -67,15 +68,15 @@ pub(super) struct Machines<'a> {
 }
 
 impl<'a> Machines<'a> {
-    /// Returns when the application's pods are ready.
-    pub(super) async fn start(sandbox: &'a Sandbox, fairlead: &Path) -> Result<Machines<'a>> {
+    /// Starts up to [`SERVERS`] servers and an agent. Returns when the application's pods are ready.
+    pub(super) async fn start(sandbox: &'a Sandbox, fairlead: &Path, servers: u8) -> Result<Machines<'a>> {
         sandbox.write("machine.sh", include_str!("machine.sh"))?;
         sandbox.write("image.tar", image::archive()?)?;
         sandbox.write(&format!("{DATA}/manifests/application.yaml"), manifest())?;
         let (cgroup, directory) = (sandbox.cgroup(), sandbox.directory().display());
         sandbox.step("starting the machines");
-        for (number, name) in (1..).zip(NAMES) {
-            let role = if number <= SERVERS { "server" } else { "agent" };
+        for (number, name) in (1..=servers + 1).zip(NAMES) {
+            let role = if number <= servers { "server" } else { "agent" };
             let mut words = ["machine.sh", "run", &number.to_string(), &cgroup].map(str::to_owned).to_vec();
             words.extend([
                 fairlead.to_string_lossy().into_owned(),
@@ -84,7 +85,7 @@ impl<'a> Machines<'a> {
                 format!("--nodeagent-arg=--cgroup-root={cgroup}/{name}"),
                 "--nodeagent-arg=--eviction-hard=memory.available<1Mi".to_owned(),
             ]);
-            words.extend((number <= SERVERS).then(|| "--load-balancer-pool=10.0.0.100-10.0.0.199".to_owned()));
+            words.extend((number <= servers).then(|| "--load-balancer-pool=10.0.0.100-10.0.0.199".to_owned()));
             if number > 1 {
                 words.push(format!("--server=https://{}:6443", address(1)));
                 words.push(format!("--token-file={directory}/{DATA}/{role}-token"));
@@ -101,7 +102,7 @@ impl<'a> Machines<'a> {
         sandbox.step("waiting for the application");
         until(async || {
             let pods = api::<Pod>(&admin).list(&ListOptions::default()).await.during("list the pods")?;
-            Ok(pods.iter().filter(|pod| pod.is_ready()).count() == NAMES.len() + 1)
+            Ok(pods.iter().filter(|pod| pod.is_ready()).count() == usize::from(servers) + 2)
         })
         .await?;
         Ok(Machines { sandbox, admin })
@@ -129,13 +130,29 @@ impl<'a> Machines<'a> {
         Ok(addresses)
     }
 
+    fn networks_of(&self, command: &[u8]) -> Result<Vec<File>> {
+        let processes = std::fs::read_dir(self.sandbox.inside("/proc")).during("list the sandbox's processes")?;
+        let processes = processes.flatten().map(|entry| entry.path());
+        let chosen = processes.filter(|path| std::fs::read(path.join("cmdline")).is_ok_and(|it| it == command));
+        chosen.map(|path| File::open(path.join("ns/net")).during("open the network namespace of a pod")).collect()
+    }
+
     /// The network namespace of the client's pod.
     pub(super) fn pod_network(&self) -> Result<File> {
-        let processes = std::fs::read_dir(self.sandbox.inside("/proc")).during("list the sandbox's processes")?;
-        let mut processes = processes.flatten().map(|entry| entry.path());
-        let client = processes.find(|path| std::fs::read(path.join("cmdline")).is_ok_and(|it| it == CLIENT_COMMAND));
-        let client = client.ok_or_else(|| Error::new("the client's pod has no process".to_owned()))?;
-        File::open(client.join("ns/net")).during("open the network namespace of the client's pod")
+        self.networks_of(CLIENT_COMMAND)?.pop().ok_or_else(|| Error::new("the client's pod has no process".to_owned()))
+    }
+
+    /// Those of the web servers. Call it before any request, for which a web server starts another process.
+    pub(super) async fn web_networks(&self, count: usize) -> Result<Vec<File>> {
+        until(async || Ok(self.networks_of(WEB_COMMAND)?.len() == count)).await?;
+        self.networks_of(WEB_COMMAND)
+    }
+
+    /// The address of the web server on the first server.
+    pub(super) async fn first_pod(&self) -> Result<Ipv4Addr> {
+        let pods = api::<Pod>(&self.admin).list(&ListOptions::default()).await.during("list the pods")?;
+        let address = pods.iter().find(|pod| pod.spec().node_name() == NAMES[0]).map(|pod| pod.status().pod_ip());
+        address.unwrap_or_default().parse().during("read the address of the first server's pod")
     }
 
     /// Fails unless the first server leads the controllers, and makes it the store's leader.

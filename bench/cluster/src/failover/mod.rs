@@ -5,6 +5,7 @@
 
 mod cluster;
 mod controllers;
+mod flows;
 mod load;
 mod machines;
 mod outage;
@@ -182,8 +183,7 @@ async fn measure(args: &Args, plan: Vec<Step>, mut table: Table) -> Result<u8> {
 async fn lose_power(fairlead: &Path, repetitions: u16) -> Result<Vec<Round>> {
     let mut rounds = Vec::new();
     for _ in 0..repetitions {
-        let sandbox = Sandbox::new(true)?;
-        rounds.push(sandbox.supervise(POWER_LOSS_WITHIN, outage::measure(&sandbox, fairlead)).await?);
+        rounds.push(outage::measure(fairlead, POWER_LOSS_WITHIN).await?);
     }
     Ok(rounds)
 }

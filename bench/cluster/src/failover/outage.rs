@@ -1,7 +1,7 @@
 //! `server-power-loss`: for how long an application's requests fail after the leading server has lost power.
 //!
 //! Each path gets an open loop of requests, each on a new connection. Its outage lasts from the fault until the last request that
-//! fails is sent.
+//! fails is sent. Two more clients keep their [`flows`], and a second cluster has only one server and one agent.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -24,18 +24,21 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::machines::{self, Machines};
+use super::flows::{self, Responder};
+use super::machines::{self, Machines, SERVERS};
 use super::table::Round;
 
-const INTERVAL: Duration = Duration::from_millis(100);
-const RESPOND_WITHIN: Duration = Duration::from_secs(2);
+pub(super) const INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const RESPOND_WITHIN: Duration = Duration::from_secs(2);
 /// No request may fail in this time before the fault. It is longer than a request may take.
 const BEFORE: Duration = Duration::from_secs(5);
 /// It covers the moment at which the Node becomes not ready, and its endpoints are removed.
 const AFTER: Duration = Duration::from_secs(80);
+/// For the cluster of two, which has lost its only server, so that no object changes.
+const AFTER_WITH_TWO: Duration = Duration::from_secs(15);
 const RESPONSE_BYTES_MAX: u64 = 4096;
 /// As in `application.yaml`.
-const SERVICE: Ipv4Addr = Ipv4Addr::new(10, 43, 0, 80);
+pub(super) const SERVICE: Ipv4Addr = Ipv4Addr::new(10, 43, 0, 80);
 const API: &str = "https://10.43.0.1";
 
 /// How a request reaches the application, or the API.
@@ -50,10 +53,16 @@ pub(super) enum Route {
     LoadBalancer,
     /// From a pod, through the Service `kubernetes`.
     Api,
+    /// From a pod, with a fixed port, to the server's pod at first.
+    Udp,
+    /// From a pod, on one connection to the server's pod.
+    KeepAlive,
+    /// The worst route in a cluster of two, of those that need no apiserver.
+    TwoNodes,
 }
 
 /// When each request was due, and whether it succeeded.
-type Results = Vec<(Instant, bool)>;
+pub(super) type Results = Vec<(Instant, bool)>;
 
 async fn get(address: SocketAddr) -> bool {
     let exchange = async {
@@ -71,22 +80,38 @@ async fn call_api(config: &rest::Config) -> bool {
 }
 
 /// `request` gets the request's number.
-async fn send(begin: Instant, request: impl AsyncFn(u32) -> bool) -> Results {
+pub(super) async fn send((begin, after): (Instant, Duration), request: impl AsyncFn(u32) -> bool) -> Results {
     let one = async |number| {
         let due = begin + INTERVAL * number;
         sleep_until(due).await;
         (due, request(number).await)
     };
-    join_all((0..(BEFORE + AFTER).div_duration_f64(INTERVAL) as u32).map(one)).await
+    join_all((0..(BEFORE + after).div_duration_f64(INTERVAL) as u32).map(one)).await
 }
 
-/// The results of [`Route::Service`] and [`Route::Api`], from a thread in the pod's network namespace.
-async fn send_from_pod(network: File, config: rest::Config, begin: Instant) -> Result<(Results, Results)> {
+/// The results of the routes from a pod, from a thread in its network namespace. Only a cluster that keeps an apiserver has `api`.
+async fn send_from_pod(
+    network: File,
+    api: Option<rest::Config>,
+    first_pod: Ipv4Addr,
+    span: (Instant, Duration),
+) -> Result<Vec<(Route, Results)>> {
+    let send_all = move || async move {
+        let (udp, tcp) = flows::open(first_pod).await?;
+        let with_api = async {
+            let Some(config) = &api else { return Ok(Vec::new()) };
+            let (api, ended) =
+                tokio::join!(send(span, async |_| call_api(config).await), flows::keep_alive(tcp, BEFORE + span.1));
+            Ok::<_, Error>(vec![(Route::Api, api), (Route::KeepAlive, vec![(ended?, false)])])
+        };
+        let service = send(span, async |_| get((SERVICE, 80).into()).await);
+        let (service, udp, with_api) = tokio::join!(service, flows::send_datagrams(&udp, span), with_api);
+        Ok::<Vec<_>, Error>([(Route::Service, service), (Route::Udp, udp)].into_iter().chain(with_api?).collect())
+    };
     let run = move || {
         move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network)).during("enter the pod")?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().during("start a runtime")?;
-        let service = send(begin, async |_| get((SERVICE, 80).into()).await);
-        Ok(runtime.block_on(futures::future::join(service, send(begin, async |_| call_api(&config).await))))
+        runtime.block_on(send_all())
     };
     let (sender, receiver) = oneshot::channel();
     std::thread::Builder::new().spawn(move || drop(sender.send(run()))).during("start a thread")?;
@@ -101,10 +126,27 @@ fn outage(route: Route, results: &Results, fault: Instant) -> Result<f64> {
     Ok(failures().max().map_or(0.0, |last| (last + INTERVAL).saturating_duration_since(fault).as_secs_f64()))
 }
 
-/// One round, on a new cluster in an isolated sandbox.
-pub(super) async fn measure(sandbox: &Sandbox, fairlead: &Path) -> Result<Round> {
-    let machines = Machines::start(sandbox, fairlead).await?;
-    let ingress = |number: u32| SocketAddr::from((machines::address(2 + (number % 3) as u8), 80));
+/// One round, on two new clusters in isolated sandboxes.
+pub(super) async fn measure(fairlead: &Path, within: Duration) -> Result<Round> {
+    let measure = async |servers, after| {
+        let sandbox = Sandbox::new(true)?;
+        sandbox.supervise(within, Box::pin(measure_cluster(&sandbox, fairlead, servers, after))).await
+    };
+    let mut outage_seconds = measure(SERVERS, AFTER).await?;
+    outage_seconds.insert(Route::TwoNodes, measure(1, AFTER_WITH_TWO).await?.into_values().fold(0.0, f64::max));
+    Ok(Round { outage_seconds, ..Round::default() })
+}
+
+async fn measure_cluster(
+    sandbox: &Sandbox,
+    fairlead: &Path,
+    servers: u8,
+    after: Duration,
+) -> Result<BTreeMap<Route, f64>> {
+    let machines = Machines::start(sandbox, fairlead, servers).await?;
+    let networks = machines.web_networks(usize::from(servers) + 1).await?;
+    let responders = networks.iter().map(Responder::open).collect::<Result<Vec<_>>>()?;
+    let ingress = |number: u32| SocketAddr::from((machines::address(2 + (number % u32::from(servers)) as u8), 80));
     sandbox.step("waiting for the load balancers and the Ingress");
     let mut held = None;
     for address in machines.load_balancers().await? {
@@ -113,8 +155,12 @@ pub(super) async fn measure(sandbox: &Sandbox, fairlead: &Path) -> Result<Round>
     }
     let held = held.ok_or_else(|| Error::new("the first server holds no load balancer's address".to_owned()))?;
     until(async || Ok(!join_all((0..12).map(ingress).map(get)).await.contains(&false))).await?;
-    machines.make_first_server_lead().await?;
-    let config = rest::Config::of_component(Some(&machines.kubeconfig()), Some(API)).during("read the kubeconfig")?;
+    let mut api = None;
+    if servers == SERVERS {
+        machines.make_first_server_lead().await?;
+        api = Some(rest::Config::of_component(Some(&machines.kubeconfig()), Some(API)).during("read the kubeconfig")?);
+    }
+    let first_pod = machines.first_pod().await?;
 
     sandbox.step("sending requests across the fault");
     let (network, begin) = (machines.pod_network()?, Instant::now());
@@ -123,23 +169,21 @@ pub(super) async fn measure(sandbox: &Sandbox, fairlead: &Path) -> Result<Round>
         let fault = Instant::now();
         machines.power_off_first_server().await.map(|()| fault)
     };
-    let (fault, from_pod, through_ingress, to_address) = tokio::join!(
-        strike,
-        send_from_pod(network, config, begin),
-        send(begin, async |number| get(ingress(number)).await),
-        send(begin, async |_| get((held, 8080).into()).await),
-    );
-    let (fault, (service, api)) = (fault?, from_pod?);
-    let mut outage_seconds = BTreeMap::new();
-    for (route, results) in [
-        (Route::Service, service),
-        (Route::Ingress, through_ingress),
-        (Route::LoadBalancer, to_address),
-        (Route::Api, api),
-    ] {
-        outage_seconds.insert(route, outage(route, &results, fault)?);
-    }
-    Ok(Round { outage_seconds, ..Round::default() })
+    let requests = async {
+        tokio::join!(
+            strike,
+            send_from_pod(network, api, first_pod, (begin, after)),
+            send((begin, after), async |number| get(ingress(number)).await),
+            send((begin, after), async |_| get((held, 8080).into()).await),
+        )
+    };
+    let (fault, from_pod, through_ingress, to_address) = tokio::select! {
+        results = requests => results,
+        _ = join_all(responders.iter().map(Responder::run)) => unreachable!("they never return"),
+    };
+    let (fault, from_outside) = (fault?, [(Route::Ingress, through_ingress), (Route::LoadBalancer, to_address)]);
+    let all = from_pod?.into_iter().chain(from_outside);
+    all.map(|(route, results)| Ok((route, outage(route, &results, fault)?))).collect()
 }
 
 #[cfg(test)]

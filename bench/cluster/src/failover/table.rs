@@ -76,6 +76,9 @@ impl Figure {
             Figure::Outage(Route::Ingress) => "requests to an Ingress fail for",
             Figure::Outage(Route::LoadBalancer) => "a load balancer's address is dead for",
             Figure::Outage(Route::Api) => "pods' calls to the API fail for",
+            Figure::Outage(Route::Udp) => "a UDP client with a fixed port gets no response for",
+            Figure::Outage(Route::KeepAlive) => "a client on a kept-alive connection waits for",
+            Figure::Outage(Route::TwoNodes) => "in a cluster of two, requests fail for",
         }
     }
 
@@ -121,9 +124,12 @@ impl Fault {
             Fault::ApiStoreKill => of_writes(Target::None, Target::Seconds(0.5)),
             Fault::ControllersKill => vec![(Figure::Gap, Target::Seconds(2.0))],
             Fault::ControllersStop => vec![(Figure::Gap, Target::Seconds(0.3))],
-            Fault::ServerPowerLoss => [Route::Service, Route::Ingress, Route::LoadBalancer, Route::Api]
-                .map(|route| (Figure::Outage(route), Target::Seconds(5.0)))
-                .into(),
+            Fault::ServerPowerLoss => {
+                let bounded =
+                    [Route::Service, Route::Ingress, Route::LoadBalancer, Route::Api, Route::Udp, Route::TwoNodes];
+                let bounded = bounded.map(|route| (Figure::Outage(route), Target::Seconds(5.0)));
+                bounded.into_iter().chain([(Figure::Outage(Route::KeepAlive), Target::None)]).collect()
+            }
         }
     }
 }
