@@ -272,6 +272,8 @@ async fn the_address_leads_only_to_the_service_and_outlasts_the_agent() {
     }
     assert_eq!(request(&machine.namespace, Tcp, "192.0.2.100:22", PATIENCE).await, reply("client", "192.0.2.11"));
 
+    let unsettled = || machine.namespace.shell(&format!("nft list set inet {TABLE} unsettled"));
+    eventually("the rules are final", async || !unsettled().contains(WEB)).await;
     let rules = machine.namespace.listing(TABLE);
     machine.namespace.shell(&format!("nft delete table inet {TABLE}"));
     eventually("the table is back", async || machine.namespace.shell("nft list tables").contains(TABLE)).await;

@@ -3,6 +3,8 @@
 //! An address counts only with the provider's IPAddress object, which is outside of every namespace and exists only for addresses
 //! of the pool. So neither a Service's spec nor its status can make a node claim another address.
 
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::pin::pin;
 use std::time::Duration;
@@ -60,6 +62,7 @@ struct Announcer<'a> {
     holder: Holder,
     /// Those that the guard was last written for.
     doubts: Vec<Doubt>,
+    settled: BTreeSet<Ipv4Addr>,
     ticks: Interval,
 }
 
@@ -96,6 +99,7 @@ async fn announce(node: &str, context: &Context, records: &watch::Sender<Record>
         may_have_guard: true,
         holder,
         doubts: Vec::new(),
+        settled: BTreeSet::new(),
         ticks: tokio::time::interval(TICK),
     };
     announcer.ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -125,7 +129,7 @@ async fn announce(node: &str, context: &Context, records: &watch::Sender<Record>
         let problems = announcer.pass().await.unwrap_or_else(|error| {
             // Without the guard no address is taken or renewed.
             announcer.holder.decisions.suspend();
-            announcer.doubts = announcer.holder.decisions.doubts();
+            announcer.note_decisions();
             vec![error.0]
         });
         save(&announcer.holder);
@@ -194,7 +198,11 @@ fn skip_waiting<K: Kind>(changes: &mut Changes<K>, mut note: impl FnMut(&Delta<K
 }
 
 impl Announcer<'_> {
-    /// Runs the elections until `end` or a change of the doubts, and returns their last failure.
+    fn note_decisions(&mut self) {
+        (self.doubts, self.settled) = (self.holder.decisions.doubts(), self.holder.decisions.settled());
+    }
+
+    /// Runs the elections until `end` or a change of what the guard depends on, and returns their last failure.
     async fn tick_until(&mut self, end: impl Future<Output = ()>) -> Option<String> {
         let (mut end, mut failure) = (pin!(end), None);
         loop {
@@ -202,7 +210,7 @@ impl Announcer<'_> {
                 () = &mut end => return failure,
                 _ = self.ticks.tick(), if !self.holder.is_idle => {
                     failure = self.holder.tick().await.err().map(|error| error.0).or(failure);
-                    if self.holder.decisions.doubts() != self.doubts {
+                    if self.holder.decisions.doubts() != self.doubts || self.holder.decisions.settled() != self.settled {
                         return failure;
                     }
                 }
@@ -212,7 +220,7 @@ impl Announcer<'_> {
 
     /// Without caches, keeps what an earlier process has announced, until any other node requests or holds it.
     async fn keep_held(&mut self) -> Result<Vec<String>> {
-        self.doubts = self.holder.decisions.doubts();
+        self.note_decisions();
         let netlink = Netlink::connect()?;
         let addresses = Addresses::read(&netlink).await?;
         let problems = self.holder.update(&netlink, &addresses, None).await?;
@@ -319,12 +327,13 @@ impl Announcer<'_> {
         let usable = self.rank(&netlink, &addresses, balancers, &mut view, &mut problems).await?;
         // An address is released before its rules are removed, and taken only after they are written.
         problems.extend(self.holder.update(&netlink, &addresses, Some(&view)).await?);
-        self.doubts = self.holder.decisions.doubts();
+        self.note_decisions();
         if !usable.is_empty() {
             self.may_have_guard = true;
             self.guard.verify().await;
             let is_open = |address| !self.doubts.iter().any(|doubt| doubt.address == address && doubt.is_closed);
-            self.guard.replace(guard::ruleset(usable.iter().map(|(it, index)| (it, *index, is_open(it.address)))));
+            let balancers = usable.iter().map(|(it, index)| (it, *index, is_open(it.address)));
+            self.guard.replace(guard::ruleset(balancers, &self.settled));
             self.guard.commit().await.during("write the rules for announced addresses")?;
         } else if self.may_have_guard {
             self.guard.invalidate();

@@ -173,6 +173,17 @@ impl Decisions {
         self.elections().filter(|(_, _, election)| election.is_holding()).map(|(address, ..)| address).collect()
     }
 
+    /// The held addresses at which connections that began elsewhere may be reset. An isolated node cannot know that their holder is
+    /// dead, and its link may return just before an announcement.
+    pub(crate) fn settled(&self) -> BTreeSet<Ipv4Addr> {
+        let is_settled = |entry: &Entry| {
+            let is_isolated =
+                entry.interface.and_then(|it| self.isolation.get(&it)).is_some_and(Isolation::is_isolated);
+            entry.election.is_holding() && !(is_isolated && entry.election.is_on_probation())
+        };
+        self.entries.iter().filter(|(_, entry)| is_settled(entry)).map(|(address, _)| *address).collect()
+    }
+
     /// The elections that this node takes part in.
     pub(crate) fn elections(&self) -> impl Iterator<Item = (Ipv4Addr, Standing, &Election)> {
         self.entries.iter().filter_map(|(address, entry)| Some((*address, entry.candidacy()?, &entry.election)))

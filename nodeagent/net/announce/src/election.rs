@@ -26,6 +26,8 @@ pub(crate) const WATCHERS: usize = 4;
 /// Between the holder's probes, and between its announcements.
 pub(crate) const HEARTBEAT_TICKS: u32 = 10;
 const ANNOUNCEMENTS: u32 = 3;
+/// By then a new holder has sent its last announcement, and has heard a rival that it has reached.
+const PROBATION_TICKS: u32 = ANNOUNCEMENTS * HEARTBEAT_TICKS + SETTLED_TICKS;
 /// The silence after which the first in rank probes, and that after which the others do.
 const QUIET_TICKS: [u32; 2] = [5, HEARTBEAT_TICKS + 2];
 /// The unanswered probes after which the first in rank takes an address that has no known holder.
@@ -150,6 +152,8 @@ impl LastHolder {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Holding {
+    /// The ticks since the address was taken.
+    age: u32,
     ticks: u32,
     announcements: u32,
     /// Whether it may keep the address although it is not the first in rank.
@@ -178,6 +182,11 @@ impl Election {
     /// Whether the kernel must have the address.
     pub(crate) fn is_holding(&self) -> bool {
         self.holding.is_some()
+    }
+
+    /// Whether it has taken the address so recently that an announcement may have drawn another holder's clients.
+    pub(crate) fn is_on_probation(&self) -> bool {
+        self.holding.is_some_and(|holding| holding.age <= PROBATION_TICKS)
     }
 
     /// Whether the address is this node's turn, and a machine that takes no part in the election keeps it.
@@ -307,6 +316,7 @@ impl Election {
         let taken = Holding { is_stand_in: true, announcements: ANNOUNCEMENTS, ..Holding::default() };
         let holding = self.holding.get_or_insert(taken);
         self.waiting = Waiting::default();
+        holding.age = holding.age.saturating_add(1);
         holding.is_stand_in &= own.rank > 0;
         if holding.must_release || own.rank > 0 && !holding.is_stand_in {
             // The winner counts as the holder, or a node that is first only in its stale cache would take the address back.

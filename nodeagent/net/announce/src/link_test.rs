@@ -190,6 +190,18 @@ fn a_cordoned_node_hands_its_addresses_over_and_holds_them_only_as_the_last_one(
 }
 
 #[test]
+fn only_a_node_that_hears_others_resets_connections_while_it_still_announces() {
+    let mut link = Link::new(0, 3);
+    let settled = |link: &Link, at: usize| link.nodes[at].agent.as_ref().unwrap().settled().len();
+    link.nodes[0].is_on_link = false;
+    link.run(4 * SECOND);
+    assert_eq!((link.nodes[0].held.len(), settled(&link, 0)), (ADDRESSES, ADDRESSES / 3));
+    assert_eq!(settled(&link, 1) + settled(&link, 2), ADDRESSES);
+    link.run(3 * SECOND);
+    assert_eq!(settled(&link, 0), ADDRESSES);
+}
+
+#[test]
 fn a_lone_cordoned_node_takes_its_addresses() {
     let mut link = Link::new(0, 1);
     let node = &mut link.nodes[0];
