@@ -4,10 +4,11 @@
 #     FAIRLEAD_BIN=PROGRAM run.sh [PART...]         FAIRLEAD_PACKAGE=FILE.deb run.sh [PART...]
 #
 # The parts are the scripts in parts/; all but `kubelet`, `fixture`, `mixed`, `s3`, `helm` and `saturation` run by default. FAIRLEAD_KEEP=1 keeps their files and logs.
-# The parts `upgrade`, `rolling` and `mixed` start from the program in RELEASE_BIN, and `monitoring` installs MONITORING_MANIFEST if that is set.
+# The parts `upgrade`, `rolling`, `cuts-mixed` and `mixed` start from the program in RELEASE_BIN, and `monitoring` installs MONITORING_MANIFEST if that is set.
 # The part `logs` ships LOG_LINES lines to the OpenSearch that is installed in OPENSEARCH, or else to a mock.
 # The part `helm` installs the chart with the image archive in ETCD_IMAGE.
 # The part `outages` runs only the cases in OUTAGES if that is set, and `saturation` lasts SATURATION seconds, or else 600.
+# The parts whose names begin with `cuts` cut for each number of seconds in CUTS, or else for 1, 2, 4, 8, 16 and 32.
 # Exit status: 0 if all passed, 77 if this machine cannot run them, otherwise 1.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -15,8 +16,8 @@ readonly here namespaces=(--net --uts --mount --pid --fork --mount-proc --kill-c
 if [ $# = 0 ]; then
     set -- store agents failures servers changes clock dev logs monitoring features node production rotation archive k3s \
         readme external components released datastore swap chaos listwatch restart federation policies webhook outages tunnel \
-        ${RELEASE_BIN:+upgrade rolling}
-    [ -n "${RELEASE_BIN:-}" ] || echo 'skipped: upgrade and rolling, because RELEASE_BIN is not set'
+        cuts cuts-two addresses former-servers ${RELEASE_BIN:+upgrade rolling cuts-mixed}
+    [ -n "${RELEASE_BIN:-}" ] || echo 'skipped: upgrade, rolling and cuts-mixed, because RELEASE_BIN is not set'
 fi
 [ -n "${FAIRLEAD_BIN:-}${FAIRLEAD_PACKAGE:-}" ] || { echo 'set FAIRLEAD_BIN or FAIRLEAD_PACKAGE' >&2; exit 1; }
 PATH=${FAIRLEAD_KUBERNETES_BIN:+$FAIRLEAD_KUBERNETES_BIN:}$PATH:/usr/sbin
@@ -81,7 +82,7 @@ for part; do
     SECONDS=0
     env -i -C "$top/$part" PATH="$bin:$PATH" HOME="$top/$part" TESTS="$here" CGROUP="$cgroup-$part" PLUGINS="$top/plugins" \
         LOAD="$top/load" FAIRLEAD_WEED="$weed" OPENSEARCH="${OPENSEARCH:-}" LOG_LINES="${LOG_LINES:-6000}" \
-        ETCD_IMAGE="${ETCD_IMAGE:+$(realpath "$ETCD_IMAGE")}" OUTAGES="${OUTAGES:-}" SATURATION="${SATURATION:-}" \
+        ETCD_IMAGE="${ETCD_IMAGE:+$(realpath "$ETCD_IMAGE")}" CUTS="${CUTS:-}" OUTAGES="${OUTAGES:-}" SATURATION="${SATURATION:-}" \
         RELEASE_BIN="${RELEASE_BIN:+$(realpath "$RELEASE_BIN")}" MANIFEST="$(realpath "${MONITORING_MANIFEST:-$here/monitoring.yaml}")" \
         unshare "${namespaces[@]}" bash -Eeuo pipefail -c '. "$TESTS/machines.sh"; . "$TESTS/parts/$0.sh"' "$part" </dev/null ||
         { echo "FAILED: $part"; exit 1; }
