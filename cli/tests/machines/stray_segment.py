@@ -1,7 +1,7 @@
 """A segment far beyond the window, on a connection through a Service. Needs root.
 
-    stray_segment.py serve            accepts on port 82, sends such a segment on each connection, and then responds
-    stray_segment.py check HOST:PORT  fails unless that response arrives
+stray_segment.py serve            accepts on port 82, sends such a segment on each connection, and then responds
+stray_segment.py check HOST:PORT  fails unless that response arrives
 """
 
 import contextlib
