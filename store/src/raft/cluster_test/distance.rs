@@ -74,6 +74,21 @@ async fn a_round_trip_that_suddenly_outlasts_the_leaders_lease_delays_writes_onl
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_that_alone_hears_late_or_nothing_is_replaced_within_two_seconds() {
+    for delay in [1_400 * MS, 60_000 * MS] {
+        let mut cluster = Cluster::simulated(3);
+        let leader = cluster.start(0..3).await;
+        sleep(1_000 * MS).await;
+        cluster.links().delay_to.insert(leader, delay);
+        sleep(2_000 * MS).await;
+        for member in others(3, leader) {
+            assert_ne!(cluster.status(member).await.unwrap().leader, cluster.id(leader), "{delay:?}");
+            tokio::time::timeout(50 * MS, cluster.put(member, "k", "v")).await.unwrap().unwrap();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lost_leader_is_replaced_in_one_election() {
     let (cluster, mut leader) = start_far(3, 2).await;
     for round in 0..6 {

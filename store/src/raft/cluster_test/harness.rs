@@ -42,6 +42,8 @@ pub(super) struct Links {
     served: BTreeMap<String, (usize, Served)>,
     /// One way, between any two members.
     pub(super) delay: Duration,
+    /// The further delay of everything on its way to a member.
+    pub(super) delay_to: BTreeMap<usize, Duration>,
     /// (from, to) of the links on which everything waits.
     pub(super) held: BTreeSet<(usize, usize)>,
     /// Calls between members whose path starts with this wait.
@@ -66,7 +68,10 @@ impl Host {
         if link.0 == CLIENT || link.1 == CLIENT {
             return;
         }
-        let delay = self.1.lock().unwrap().delay;
+        let delay = {
+            let links = self.1.lock().unwrap();
+            links.delay + links.delay_to.get(&link.1).copied().unwrap_or_default()
+        };
         sleep_until(sent + delay).await;
         let callee = if link.0 == self.0 { link.1 } else { link.0 };
         let held = |links: &Links| {

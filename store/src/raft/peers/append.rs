@@ -1,8 +1,8 @@
 //! Pipelined appends: one bidirectional stream a peer, many requests outstanding, replies in order.
 //!
 //! openraft waits for ever on a stream that hangs while heartbeats pass, so each outstanding reply has a deadline here, and
-//! a late one ends the stream: openraft then probes afresh. An idle stream has none. A reply that the commit waits for gets
-//! longer, because a new stream would only wait for the same slow disk.
+//! a late one ends the stream: openraft then probes afresh. An idle stream has none. If a new stream is late too, the cause is a
+//! slow disk, and a reply that the commit waits for gets longer.
 //!
 //! openraft's request stream holds the lock of its log reader while it reads from the files, and the core waits for that lock
 //! before a purge. So the session's own task polls the stream, and finishes each read whether or not the peer takes anything.
@@ -90,13 +90,14 @@ impl Outstanding {
     }
 
     /// Resolves when the oldest request is late. Only the task that pushes may poll this, after its pushes.
-    async fn overdue(&self, timing: Timing, observed: &Observed) {
+    async fn overdue(&self, timing: Timing, follower: &Follower) {
         let oldest = poll_fn(|_| self.oldest().map_or(Poll::Pending, Poll::Ready)).await;
         tokio::time::sleep_until(oldest + timing.sync_deadline()).await;
         let last_entry = self.sent.lock().expect("no holder panics").front().and_then(|it| it.last_entry);
-        if last_entry > observed.position().committed {
+        if follower.contact.has_recently_timed_out() && last_entry > follower.observed.position().committed {
             tokio::time::sleep_until(oldest + timing.slow_sync_deadline()).await;
         }
+        follower.contact.timed_out();
     }
 
     fn oldest(&self) -> Option<Instant> {
@@ -166,7 +167,7 @@ pub(super) async fn pipelined<'s>(
             biased;
             never = &mut relay => match never {},
             reply = next_reply(&mut replies, &outstanding) => reply?,
-            () = outstanding.overdue(timing, &follower.observed) => {
+            () = outstanding.overdue(timing, &follower) => {
                 Err(unreachable("timed out waiting for an append response"))
             }
         };
@@ -215,7 +216,7 @@ async fn next_reply(replies: &mut Streaming<Frame>, outstanding: &Outstanding) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::base::types::Peer;
+    use crate::raft::base::types::{Peer, log_id};
     use crate::raft::peers::{Contacts, Identity, Incarnations, Peers};
 
     #[tokio::test(start_paused = true)]
@@ -227,6 +228,20 @@ mod tests {
         tokio::time::advance(Duration::from_secs(4)).await;
         outstanding.pop();
         assert_eq!(outstanding.oldest(), Some(sent + Duration::from_secs(4)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_an_uncommitted_entry_that_is_late_again_gets_the_time_of_a_slow_disk() {
+        let families = crate::metrics::Metrics::new(prometheus::Registry::new()).expect("a new registry").network;
+        let (contact, observed) = (Contacts::new(1, families).to(2), Arc::new(Observed::new(None)));
+        let follower = Follower { id: 2, contact, catch_up: Arc::default(), observed };
+        follower.observed.committing(Some(log_id(1, 5)));
+        for (index, seconds) in [(6, 3), (6, 12), (5, 3)] {
+            let (outstanding, sent) = (Outstanding::default(), Instant::now());
+            outstanding.push(0, Some(log_id(1, index)));
+            outstanding.overdue(Timing::new(&crate::config::Config::default()), &follower).await;
+            assert_eq!(sent.elapsed().as_secs(), seconds);
+        }
     }
 
     #[tokio::test]

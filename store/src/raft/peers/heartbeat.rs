@@ -29,6 +29,8 @@ const FRESH_INTERVALS: u32 = 2;
 #[derive(Default)]
 pub(super) struct Heartbeats {
     sequence: u64,
+    /// The last heartbeat has waited in vain, so the next one was queued before the leader fell quiet.
+    is_next_stale: bool,
     /// Each yields its sequence number, when it ended, and its response.
     calls: JoinSet<(u64, Instant, Response)>,
 }
@@ -45,6 +47,9 @@ impl Heartbeats {
         last_chance: Option<Duration>,
         call: impl Future<Output = Response> + Send + 'static,
     ) -> Response {
+        if std::mem::take(&mut self.is_next_stale) {
+            return Err(unreachable("the leader's lease has ended"));
+        }
         self.sequence += 1;
         let (sequence, began) = (self.sequence, Instant::now());
         if self.calls.len() < CALLS_MAX {
@@ -70,6 +75,7 @@ impl Heartbeats {
                 () = sleep_until(began + last_chance.unwrap_or(interval * 9 / 10)) => break,
             }
         }
+        self.is_next_stale = last_chance.is_some() && earlier.is_none();
         earlier.ok_or_else(|| unreachable("no response to a heartbeat"))
     }
 }

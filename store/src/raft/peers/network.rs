@@ -153,10 +153,11 @@ impl RaftNetworkV2<TypeConfig> for Network {
             call(deadline, raft.append(frame), |body| wire::decode_append_response(body, prev, last)).await
         };
         let (interval, lease) = (option.hard_ttl(), self.timing.lease());
-        let is_last = self.voting.since_quorum().is_some_and(|age| age < lease && age + 2 * interval >= lease);
+        // Long enough for a round trip of one election timeout. A leader that hears later than that should be replaced.
+        let age = self.voting.since_quorum().filter(|age| *age < lease && *age + 2 * interval >= lease);
+        let last_chance = age.map(|age| (self.timing.election + 3 * interval).saturating_sub(age));
         // The response may be that to an earlier heartbeat, of which openraft uses only that it is a success.
-        let answer =
-            self.heartbeats.send(interval, is_last.then_some(lease), beat).await.map(|result| result.map(|_| last));
+        let answer = self.heartbeats.send(interval, last_chance, beat).await.map(|result| result.map(|_| last));
         if let Ok(Err(AppendError::Conflict { log_id, .. })) = &answer {
             self.client.contact.report_if_forgotten(self.client.target, rpc.vote.leader_id.term, *log_id);
         }
