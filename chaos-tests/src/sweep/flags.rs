@@ -26,6 +26,7 @@ const APISERVER: [&str; 6] = [
     "max-mutating-requests-inflight",
 ];
 const ELECTION: [&str; 3] = ["leader-elect-lease-duration", "leader-elect-renew-deadline", "leader-elect-retry-period"];
+const HEARTBEAT_MS_DEFAULT: u64 = 100;
 /// The longest that etcd accepts.
 const ELECTION_MS_MAX: u64 = 50_000;
 
@@ -52,8 +53,11 @@ impl Flags {
             let value = value.or_else(|| arguments.next().map(String::as_str)).unwrap_or_default();
             let is_plain = value.starts_with(|it: char| it.is_ascii_digit())
                 && value.chars().all(|it| it.is_ascii_alphanumeric() || it == '.');
-            let is_election = || value.parse::<u64>().is_ok_and(|ms| ms <= ELECTION_MS_MAX);
-            if !is_plain || (*name == "election-timeout" && !is_election()) {
+            let is_milliseconds = value.parse::<u64>().is_ok_and(|ms| (1..=ELECTION_MS_MAX).contains(&ms));
+            if ["election-timeout", "heartbeat-interval"].contains(name) && !is_milliseconds {
+                return Err(format!("--{name} needs milliseconds, from 1 to {ELECTION_MS_MAX}, not {value:?}"));
+            }
+            if !is_plain {
                 return Err(format!(
                     "--{name} needs a number or a duration that etcd or Kubernetes accepts, not {value:?}"
                 ));
@@ -61,7 +65,12 @@ impl Flags {
             flags.retain(|(known, _)| known != name);
             flags.push((*name, value.to_owned()));
         }
-        Ok(Flags(flags))
+        let flags = Flags(flags);
+        let heartbeat_ms = flags.value("heartbeat-interval").and_then(|it| it.parse().ok());
+        if flags.election_ms() < 5 * heartbeat_ms.unwrap_or(HEARTBEAT_MS_DEFAULT) {
+            return Err("--election-timeout must be at least five times --heartbeat-interval".to_owned());
+        }
+        Ok(flags)
     }
 
     fn among(&self, names: &[&str]) -> Vec<String> {

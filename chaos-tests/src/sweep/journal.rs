@@ -80,6 +80,8 @@ pub struct Journal {
     pub(super) name: String,
     pub(super) version: String,
     trials: Vec<Trial>,
+    /// The points of the trials with other programs or flags.
+    others: Vec<Point>,
 }
 
 impl Journal {
@@ -96,19 +98,27 @@ impl Journal {
             Err(TryLockError::WouldBlock) => bail!("another sweep uses {}; choose another --out", path.display()),
             locked => locked.with_context(unusable)?,
         }
-        let (identity, mut trials) = (subject.identity(), Vec::new());
+        let (identity, mut trials, mut others) = (subject.identity(), Vec::new(), Vec::new());
         for line in BufReader::new(&file).split(b'\n') {
-            let line = serde_json::from_slice::<Line>(&line.with_context(unusable)?).ok();
-            trials.extend(line.filter(|it| it.identity == identity).map(|it| it.trial));
+            match serde_json::from_slice::<Line>(&line.with_context(unusable)?) {
+                Ok(line) if line.identity == identity => trials.push(line.trial),
+                Ok(line) => others.push(line.trial.point),
+                Err(_) => {}
+            }
         }
         let (name, version) = (subject.name().to_owned(), subject.version());
-        Ok(Journal { file, directory: directory.to_owned(), identity, name, version, trials })
+        Ok(Journal { file, directory: directory.to_owned(), identity, name, version, trials, others })
     }
 
     /// How many trials of these conditions it has.
     #[must_use]
     pub fn count(&self, conditions: &[Condition]) -> usize {
         self.trials.iter().filter(|it| conditions.contains(&it.point.condition)).count()
+    }
+
+    /// Numbers the files of the next trial of `point`, so that they replace those of no other trial.
+    pub(super) fn next_number(&self, point: Point) -> usize {
+        self.trials.iter().map(|it| &it.point).chain(&self.others).filter(|it| **it == point).count() + 1
     }
 
     pub(super) fn trials(&self) -> &[Trial] {

@@ -75,7 +75,7 @@ pub async fn run(
                 failures.push(anyhow::anyhow!("{} has used its time; run the command again to resume", subject.name()));
                 return Ok(failures);
             }
-            let number = journal.trials().iter().filter(|it| it.point == point).count() + 1;
+            let number = journal.next_number(point);
             let stem = format!("{}-{}-{number}", subject.name(), point.file_name());
             let (begun, directory) = (Instant::now(), journal.directory().to_owned());
             match subject.trial(point, &directory, &stem).await {

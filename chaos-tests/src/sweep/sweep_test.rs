@@ -115,7 +115,8 @@ async fn a_sweep_resumes_only_with_the_same_program_and_flags() {
     let (count, other) =
         (subject.tried.borrow().len(), Pretended { identity: "two", ..pretended(&subject.thresholds) });
     assert_eq!(sweep(&subject, Condition::AllSyncs, directory.path()).await.0, text);
-    assert_eq!(sweep(&other, Condition::AllSyncs, directory.path()).await.0, text);
+    let (other_text, other_page, _) = sweep(&other, Condition::AllSyncs, directory.path()).await;
+    assert!(other_text == text && other_page.contains("all-syncs-700-3.html"), "{other_page}");
     assert_eq!([subject.tried.borrow().len(), other.tried.borrow().len()], [count, count - 1]);
 
     let _open = Journal::open(directory.path(), &subject).unwrap();
@@ -136,6 +137,7 @@ fn only_time_outs_and_limits_are_passed_on() {
         "--snapshot-count=1 d",
         "--snapshot-count",
         "--election-timeout=2s",
+        "--heartbeat-interval=500",
     ] {
         assert!(parse(line, Layer::Store).is_err(), "{line}");
     }

@@ -113,7 +113,7 @@ fn faithful(findings: &mut Findings, evidence: &Evidence<'_>, run: &Run<'_>, mar
                 "watch {}: before revision {revision} there was {}, but prev_kv is {}",
                 run.watch,
                 told_key(before, key),
-                told_key(event.previous(), key)
+                event.previous().map_or_else(|| "missing".to_owned(), |kv| told_key(Some(kv), key))
             )
         });
     }

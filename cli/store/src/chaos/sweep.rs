@@ -108,7 +108,7 @@ pub fn run(args: &Args, find_plane: Option<FindPlane<'_>>) -> anyhow::Result<u8>
         let mut failures = Vec::new();
         for (subject, journal) in subjects.iter().zip(&mut journals) {
             if let count @ 1.. = journal.count(&conditions) {
-                println!("{}  resuming after {count} trials; delete {} to start again", subject.name(), out.display());
+                println!("{}  resuming after {count} trials; choose another --out to start again", subject.name());
             }
             failures.extend(sweep::run(&**subject, &conditions, journal, &|line| println!("{line}")).await?);
         }

@@ -64,7 +64,7 @@ async fn check_cell(store: &str, broken: Break, flags: &[&str]) -> Option<String
         Break::Requests(kind, _) => names(cause, kind),
         Break::Events(_) | Break::LateEvents(_) => cause.ends_with("(I-27)"),
         Break::Progress => cause.ends_with("(I-25)"),
-        Break::PrevKv => cause.contains("but prev_kv is no "),
+        Break::PrevKv => cause.contains("but prev_kv is missing"),
         Break::EventLease => cause.contains(", lease "),
         Break::FalseCompaction => cause.contains("no client had compacted"),
         Break::LongLeases(_) => cause.ends_with("(I-30)"),
