@@ -128,7 +128,9 @@ impl Subject for PlaneSubject {
 /// What has happened between the start of the fault and the end state.
 fn observe(history: &History, condition: Condition) -> anyhow::Result<Observed> {
     let (mut observed, mut started, mut term) = (Observed::default(), None, None);
-    let (mut requests, mut event_watches) = (HashMap::<u64, &Request>::new(), 0);
+    let (mut requests, mut event_watches) = (HashMap::<u64, (u64, &Request)>::new(), 0);
+    // Fairlead's leader stops at its renew deadline, but the Lease does not show that if it then takes it again.
+    let (mut deadline, mut renewed) = (None, None);
     for record in history.records.iter().take_while(|it| it.event != Event::Phase(Phase::Final)) {
         let harms: &[(Harm, bool)] = match &record.event {
             Event::Doubt(doubt) => bail!("{doubt}"),
@@ -151,11 +153,16 @@ fn observe(history: &History, condition: Condition) -> anyhow::Result<Observed> 
             // Upstream's controller manager exits when its term ends.
             Event::Process(process) => {
                 let is_leader = process.name.starts_with(Component::Controllers.prefix());
+                if let ProcessStep::Start(info) = &process.step
+                    && let Some(election) = info.election.as_ref().filter(|_| is_leader && !info.foreign)
+                {
+                    deadline = Some(election.renew_deadline_ms * 1_000_000);
+                }
                 &[(Harm::TermEnds, is_leader && matches!(process.step, ProcessStep::Exit { .. }))]
             }
             // These clients open another watch only when theirs has ended.
             Event::Request(request) => {
-                requests.insert(request.id, request);
+                requests.insert(request.id, (record.at, request));
                 let (is_informer, is_watch) = (request.client.starts_with("informer-"), request.verb == Verb::Watch);
                 event_watches += u32::from(is_watch && request.client == EVENT_WATCHER);
                 &[
@@ -164,8 +171,13 @@ fn observe(history: &History, condition: Condition) -> anyhow::Result<Observed> 
                 ]
             }
             Event::Response(response) if response.side.is_delivered() => {
-                let is_probe = requests.get(&response.id).is_some_and(|it| it.client.starts_with("probe-"));
-                &[(Harm::FailedRequests, is_probe && matches!(response.code, 0 | 429 | 500..))]
+                let Some(&(sent, request)) = requests.get(&response.id) else { continue };
+                let is_overdue = deadline.zip(renewed).is_some_and(|(deadline, at)| record.at > at + deadline);
+                if request.key.name == CONTROLLERS && request.verb.is_write() && matches!(response.code, 200 | 201) {
+                    renewed = Some(sent);
+                }
+                let has_failed = request.client.starts_with("probe-") && matches!(response.code, 0 | 429 | 500..);
+                &[(Harm::FailedRequests, has_failed), (Harm::TermEnds, is_overdue)]
             }
             _ => &[],
         };
@@ -214,6 +226,37 @@ mod tests {
             };
             assert_eq!(harms([start.clone(), events.clone()].concat()), expected);
             assert_eq!(harms([events, start].concat()), []);
+        }
+    }
+
+    #[test]
+    fn a_renewal_beyond_the_deadline_ends_the_term_although_the_lease_keeps_its_holder() {
+        let lease = history::Key { name: CONTROLLERS.to_owned(), ..history::Key::default() };
+        let election = history::Election {
+            lease: lease.clone(),
+            lease_duration_ms: 15_000,
+            renew_deadline_ms: 10_000,
+            retry_period_ms: 2_000,
+        };
+        let renewal = Event::from(Request { id: 7, verb: Verb::Update, key: lease, ..Request::default() });
+        let response = Event::from(Response { id: 7, code: 200, ..Response::default() });
+        let fault = FaultStep::Start { kind: "pause".to_owned(), targets: Vec::new(), impact: Impact::Cluster };
+        for (foreign, second, expected) in [(false, 9, &[][..]), (false, 11, &[Harm::TermEnds]), (true, 11, &[])] {
+            let info =
+                history::ProcessInfo { role: history::Role::Controller, foreign, election: Some(election.clone()) };
+            let process =
+                history::Process { name: "controllers-1".to_owned(), step: ProcessStep::Start(Box::new(info)) };
+            let events = [
+                (0, Event::from(process)),
+                (0, renewal.clone()),
+                (0, response.clone()),
+                (1, history::Fault { id: 1, step: fault.clone() }.into()),
+                (2, renewal.clone()),
+                (second, response.clone()),
+            ];
+            let records = events.map(|(second, event)| Record { at: second * 1_000_000_000, event }).into();
+            let history = History { header: Header::new("test", 1), records };
+            assert_eq!(observe(&history, Condition::StorePause).unwrap().harms, expected);
         }
     }
 }
