@@ -69,8 +69,14 @@ impl SharedWatch {
         // Without progress, subscriptions of a quiet resource can only move to a reader that began earlier.
         let best = running().filter(covers).max_by_key(|reader| (reader.has_caught_up(), Reverse(reader.start())));
         let current = current.filter(covers);
-        let chosen = if best.as_deref().is_some_and(Reader::has_caught_up) { best } else { current.or(best) };
-        if chosen.is_some() || running().count() >= READERS_MAX {
+        let is_full = running().count() >= READERS_MAX;
+        // A reader that is behind the subscription may have a long replay ahead.
+        let has_reached = running().filter(covers).find(|reader| reader.recent().position >= position);
+        let chosen = match best {
+            Some(best) if best.has_caught_up() => Some(best),
+            best => current.or(has_reached).or(best.filter(|_| is_full)),
+        };
+        if chosen.is_some() || is_full {
             return chosen;
         }
         let (backend, changes) = (Arc::clone(&self.backend), self.changes.clone());

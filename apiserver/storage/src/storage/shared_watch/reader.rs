@@ -176,6 +176,8 @@ impl Task {
     async fn catches_up(&self) -> bool {
         let (mut silence, mut target) = (Silence::default(), None);
         loop {
+            let received = || (self.recent().position, self.stream.state.monitor.bulk_bytes());
+            let before = received();
             let probed = self.backend.probe().await.map(|probed| (probed.revision, probed.sent.elapsed()));
             self.progress_wanted.notify_one();
             sleep(CHECK_RETRY).await;
@@ -185,7 +187,9 @@ impl Task {
             };
             let position = self.recent().position;
             let has_reached = position >= *target.get_or_insert(revision);
-            if (has_reached || !self.stream.can_tell()) && !self.stream.opening.is_running() {
+            // A stream that cannot tell its progress still replays while something arrives.
+            let seems_current = !self.stream.can_tell() && received() == before;
+            if (has_reached || seems_current) && !self.stream.opening.is_running() {
                 return true;
             }
             if silence.is_hopeless(&self.stream, position, response_time) {

@@ -97,6 +97,21 @@ async fn watchers_that_begin_ever_earlier_miss_nothing_and_end_up_on_one_watch()
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_current_watcher_does_not_join_a_reader_that_may_still_replay() {
+    let setting = Setting::new(Memory::default());
+    let old = setting.create(&setting.things, "ns", "a").await;
+    let now = setting.create(&Collection::new("/r", "others"), "ns", "a").await;
+    let mut watches = Vec::new();
+    for start in [old, now] {
+        watches.push(setting.watch(setting.things.everything(), start).await);
+        assert!(timeout(SECOND / 10, watches.last_mut().unwrap().next()).await.is_err());
+    }
+    assert_eq!(setting.readers(), 2);
+    join_all(watches.iter_mut().map(revisions)).await;
+    assert_eq!(setting.readers(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn compacted_revision_ends_only_the_watcher_that_needs_it() {
     let setting = Setting::new(Memory::default());
     let old = setting.create(&setting.things, "ns", "a").await;
