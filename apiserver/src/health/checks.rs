@@ -155,10 +155,12 @@ impl Check for Etcd {
     }
 }
 
-/// Whether a member of the store responds and has a leader. Unlike a read, that does not wait for a slow disk.
+/// Whether a member of the store responds and has a leader. Unlike a read, that does not wait for a slow disk, but it fails
+/// once reads have got no response for so long that the watches end.
 #[derive(Debug)]
 pub(crate) struct EtcdMember {
     pub(crate) client: Client,
+    pub(crate) outage: fairlead_stall::Stall,
     pub(crate) timeout: Duration,
 }
 
@@ -169,9 +171,29 @@ impl Check for EtcdMember {
     }
 
     async fn check(&self) -> Result<(), String> {
+        if self.outage.duration() >= crate::storage::OUTAGE_PATIENCE {
+            return Err("the store has stopped responding to reads".into());
+        }
         match tokio::time::timeout(self.timeout, self.client.until_member_has_leader()).await {
             Ok(result) => result.map_err(|error| error.to_string()),
             Err(_) => Err("timed out waiting for a member of the store that has a leader".into()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_member_check_fails_without_asking_once_reads_have_long_got_no_response() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let client = Client::connect([url], fairlead_client::etcd::Options::default()).unwrap();
+        let check = EtcdMember { client, outage: fairlead_stall::Stall::default(), timeout: Duration::from_secs(1) };
+        check.outage.begin();
+        assert!(!check.check().await.unwrap_err().contains("stopped responding"));
+        tokio::time::advance(crate::storage::OUTAGE_PATIENCE).await;
+        assert!(check.check().await.unwrap_err().contains("stopped responding"));
     }
 }

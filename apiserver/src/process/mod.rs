@@ -213,7 +213,8 @@ impl Process {
 
         checks.push((Scope::Ready, Arc::new(Synced::new(Arc::clone(&stores)))));
         checks.push((Scope::Ready, Arc::new(Stopping(lifecycle.stopping.clone()))));
-        let member = health::EtcdMember { client: told.clone(), timeout: config.etcd.check_timeouts.1 };
+        let outage = store_contact::outage(&*stores.backend());
+        let member = health::EtcdMember { client: told.clone(), outage, timeout: config.etcd.check_timeouts.1 };
         let health = Health::new(checks, config.serving.start_grace, metrics.clone()).with_optional(Arc::new(member));
         let admission = flow_control(&config, &stores, &metrics, &mut tasks);
         let inside = Inside { stores: Arc::clone(&stores), admission: admission.clone() };
