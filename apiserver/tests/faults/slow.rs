@@ -146,7 +146,8 @@ async fn slow_disk_takes_no_apiserver_out_of_haproxy() {
         line.contains("name=\"etcd-member\"") && count >= Some(9)
     };
     for server in &servers {
-        eventually("haproxy checks", async || server.ask("GET", "/metrics", "").await.1.lines().any(is_checked)).await;
+        eventually("haproxy checks", async || server.ask("GET", "/metrics/slis", "").await.1.lines().any(is_checked))
+            .await;
     }
     let client = Client::connect([&etcd.url], Options::default()).unwrap();
     for microseconds in [1_200_000, 3_000_000] {
