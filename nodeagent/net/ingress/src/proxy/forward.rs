@@ -105,6 +105,7 @@ async fn forward(
         }
     };
     let is_too_large = || sent.as_ref().is_some_and(|sent| sent.is_too_large());
+    let was_avoided = preferred.is_some_and(|it| backend.avoids(it));
     // Pinned here, because `select!` would copy this large future.
     let exchange = pin!(client.pool.send(
         backend,
@@ -124,7 +125,7 @@ async fn forward(
     let upgrade = upgrade.and_then(|(front, _)| Some((front, headers::upgrade(response.headers())?)));
     // The client returns to an endpoint that is only suspected.
     if let Some(affinity) =
-        affinity.filter(|_| preferred.is_none_or(|it| it != lease.endpoint() && !backend.avoids(it)))
+        affinity.filter(|_| preferred.is_none_or(|it| it != lease.endpoint() && !was_avoided && !backend.avoids(it)))
     {
         edits.push(HeaderEdit::Add(header::SET_COOKIE, affinity.cookie(lease.endpoint(), peer.is_tls)));
     }
