@@ -1,8 +1,8 @@
 //! Pipelined appends: one bidirectional stream a peer, many requests outstanding, replies in order.
 //!
 //! openraft waits for ever on a stream that hangs while heartbeats pass, so each outstanding reply has a deadline here, and
-//! a late one ends the stream: openraft then probes afresh. An idle stream has none. If a new stream is late too, the cause is a
-//! slow disk, and a reply that the commit waits for gets longer.
+//! a late one ends the stream: openraft then probes afresh. An idle stream has none. A reply that the commit waits for gets
+//! longer if the peer reports slow syncs, because a new stream would wait for the same disk.
 //!
 //! openraft's request stream holds the lock of its log reader while it reads from the files, and the core waits for that lock
 //! before a purge. So the session's own task polls the stream, and finishes each read whether or not the peer takes anything.
@@ -94,10 +94,10 @@ impl Outstanding {
         let oldest = poll_fn(|_| self.oldest().map_or(Poll::Pending, Poll::Ready)).await;
         tokio::time::sleep_until(oldest + timing.sync_deadline()).await;
         let last_entry = self.sent.lock().expect("no holder panics").front().and_then(|it| it.last_entry);
-        if follower.contact.has_recently_timed_out() && last_entry > follower.observed.position().committed {
+        let is_slow = *follower.contact.slowest_sync() > timing.election;
+        if is_slow && last_entry > follower.observed.position().committed {
             tokio::time::sleep_until(oldest + timing.slow_sync_deadline()).await;
         }
-        follower.contact.timed_out();
     }
 
     fn oldest(&self) -> Option<Instant> {
@@ -231,12 +231,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_an_uncommitted_entry_that_is_late_again_gets_the_time_of_a_slow_disk() {
+    async fn only_an_uncommitted_entry_at_a_slow_disk_gets_more_time() {
         let families = crate::metrics::Metrics::new(prometheus::Registry::new()).expect("a new registry").network;
         let (contact, observed) = (Contacts::new(1, families).to(2), Arc::new(Observed::new(None)));
         let follower = Follower { id: 2, contact, catch_up: Arc::default(), observed };
         follower.observed.committing(Some(log_id(1, 5)));
-        for (index, seconds) in [(6, 3), (6, 12), (5, 3)] {
+        for (index, sync, seconds) in [(6, 0, 3), (6, 2, 12), (5, 2, 3)] {
+            *follower.contact.slowest_sync() = Duration::from_secs(sync);
             let (outstanding, sent) = (Outstanding::default(), Instant::now());
             outstanding.push(0, Some(log_id(1, index)));
             outstanding.overdue(Timing::new(&crate::config::Config::default()), &follower).await;

@@ -69,7 +69,10 @@ impl Peers {
         let response = timeout(2 * deadline, self.forward(peer)?.probe(request)).await.ok()?.ok()?;
         let ids = response.metadata().get_all(UNREACHABLE_KEY);
         let unreachable = ids.iter().filter_map(|id| id.to_str().ok()?.parse().ok()).collect();
-        Some((unreachable, bulletin(response.metadata().as_ref())))
+        let bulletin = bulletin(response.metadata().as_ref());
+        *self.contacts().to(peer).slowest_sync() =
+            bulletin.as_ref().map_or(Duration::ZERO, |it| it.vitals.sync.slowest);
+        Some((unreachable, bulletin))
     }
 
     /// Like [`Peers::survey`], without the call back.

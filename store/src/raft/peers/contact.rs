@@ -22,9 +22,6 @@ use crate::raft::base::types::{LogId, term_of};
 /// One measurement raises the time limits by no more than this round trip: a longer one is rather a peer that was paused.
 const SUDDEN_ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
-/// For how long a peer counts as slow after an append has timed out.
-const SLOW_FOR: Duration = Duration::from_secs(60);
-
 /// The way to one peer.
 pub(crate) struct Contact {
     pub(super) sent_bytes: IntCounter,
@@ -42,8 +39,8 @@ pub(crate) struct Contact {
     start: Instant,
     /// Milliseconds since `start`; 0 never.
     appended: AtomicU64,
-    /// When an append last got no response in time.
-    timed_out: Mutex<Option<Instant>>,
+    /// Its longest recent sync, as it last reported that to this member as the leader.
+    slowest_sync: Mutex<Duration>,
     /// The version in its last call or response.
     version: AtomicU32,
     /// Which of its URLs calls use.
@@ -74,7 +71,7 @@ impl Contact {
             is_active: AtomicBool::new(false),
             start: Instant::now(),
             appended: AtomicU64::new(0),
-            timed_out: Mutex::new(None),
+            slowest_sync: Mutex::default(),
             version: AtomicU32::new(version::FIRST),
             url: AtomicUsize::new(0),
             probe_now: Notify::new(),
@@ -154,12 +151,8 @@ impl Contact {
         self.latest_round_trip.store(latest.as_micros() as u64, Ordering::Relaxed);
     }
 
-    pub(super) fn timed_out(&self) {
-        *self.timed_out.lock().expect("no holder panics") = Some(Instant::now());
-    }
-
-    pub(super) fn has_recently_timed_out(&self) -> bool {
-        self.timed_out.lock().expect("no holder panics").is_some_and(|at| at.elapsed() < SLOW_FOR)
+    pub(super) fn slowest_sync(&self) -> MutexGuard<'_, Duration> {
+        self.slowest_sync.lock().expect("no holder panics")
     }
 
     /// An append or a heartbeat goes out; how long after the one before.

@@ -195,15 +195,16 @@ impl RaftNetworkV2<TypeConfig> for Network {
     }
 
     async fn pre_vote(&mut self, rpc: VoteRequest, option: RPCOption) -> RpcResult<VoteResponse> {
-        let (frame, began, term) = (self.campaign(&rpc)?, Instant::now(), self.observed.position().term);
+        let (frame, began, before) = (self.campaign(&rpc)?, Instant::now(), self.observed.position());
         // A response that comes after openraft has begun its next round counts in that one.
         let deadline = self.peers.with_distance(self.timing.election.max(option.hard_ttl()));
         let response = call(deadline, self.client.raft.pre_vote(frame), wire::decode_vote_response).await;
         self.log_ballot("pre-vote", &rpc, &response);
         self.voting.give_way(began).await;
-        // It would also count in a round of a later term.
-        if self.observed.position().term != term {
-            return Err(unreachable("the term has changed since the pre-vote was requested"));
+        // It would also count in a round that a later loss of the leader begins.
+        let now = self.observed.position();
+        if (now.term, now.leader) != (before.term, before.leader) {
+            return Err(unreachable("the leader has changed since the pre-vote was requested"));
         }
         response
     }
