@@ -25,6 +25,10 @@ pub(crate) struct Change {
 }
 
 impl Change {
+    pub(crate) fn next_archive_record(&self) -> Option<&[u8]> {
+        self.archive_record.as_deref()
+    }
+
     pub(crate) fn step(step: Step) -> Change {
         Change { step: Some(step), ..Change::default() }
     }

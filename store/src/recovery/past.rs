@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 
 use super::Stopped;
-use crate::apply::{Command, LogReader, Logged};
+use crate::apply::{Command, LogReader, Logged, Proposal, decode_header};
 use crate::engine::damaged::Damaged;
 use crate::engine::{Family, schema};
 use crate::meta;
@@ -88,7 +88,8 @@ impl Stopped {
         let revision = all.iter().filter_map(|it| it.revision).max().unwrap_or(0);
         let noted = set_aside.iter().filter_map(|it| fs::read_to_string(it.join(REVISION_MAX)).ok()?.parse().ok());
         let revision_max = noted.fold(revision.max(with_log), i64::max);
-        Past { revision, revision_max, timeline: all.into_iter().find_map(|it| it.timeline) }
+        let timeline = self.logged_timeline().or_else(|| all.into_iter().find_map(|it| it.timeline));
+        Past { revision, revision_max, timeline }
     }
 
     /// Before the member is set aside. A damaged directory must not prevent its replacement, so a failure is ignored.
@@ -106,6 +107,18 @@ impl Stopped {
         let mut members: Vec<_> = directories(&self.workplace()).into_iter().filter_map(dated).collect();
         members.sort();
         members.into_iter().rev().take(SET_ASIDE_MAX).map(|(_, path)| path).collect()
+    }
+
+    /// A member that has ended without a flush may have its archive's record only in the log.
+    fn logged_timeline(&self) -> Option<String> {
+        self.log().entries.values().rev().find_map(|entry| {
+            let Ok(Content::Commands(mut commands)) = content(entry) else { return None };
+            let (_, count) = decode_header(&mut commands).ok()?;
+            (0..count).map_while(|_| Proposal::decode(&mut commands).ok()).find_map(|proposal| match proposal {
+                Proposal::Cluster(change) => migration::timeline_of_record(change.next_archive_record()?),
+                _ => None,
+            })
+        })
     }
 
     fn unflushed_writes(&self) -> i64 {

@@ -80,7 +80,8 @@ async fn a_cluster_that_is_restored_from_a_file_keeps_the_keys_of_its_own_timeli
     node.start().await;
     archived(&node, 1).await;
     run(&node, &format!("snapshot save saved.db --endpoints={}", url(node.client_port)), 0, "saved").await;
-    stop(&mut node).await;
+    // Without a flush, only the log of `d` names its timeline.
+    node.kill().await;
     shell(&node, "cp archive/*/backups/* copied.db; etcd snapshot extract archive extracted.db --key-file=key").await;
     std::fs::copy(unpack("fcb3491a/backup").path().join("backup.snap"), node.path("foreign.db")).unwrap();
 
