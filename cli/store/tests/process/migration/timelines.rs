@@ -75,7 +75,9 @@ async fn a_copy_of_a_stopped_member_expires_none_of_its_files() {
     put(&copy.client(), "/k").await;
     copy.stop(Signal::TERM).await;
     original.start(&fairlead()).await;
-    assert!(eventually(async || listing(&archive).await["timelines"].as_array().unwrap().len() == 2).await);
+    // A timeline is listed before its first backup, and is no choice until then.
+    let has_two = async || ranges(&archive).await.windows(2).any(|it| it[0]["timeline"] != it[1]["timeline"]);
+    assert!(eventually(has_two).await);
     let error = snapshot(&archive, "extract . ../copied.db --to-revision 3").await.unwrap_err();
     assert!(error.contains("choose one with --timeline"), "{error}");
 }
