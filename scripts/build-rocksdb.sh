@@ -28,13 +28,15 @@ readonly flags=(
     -std=c++20 -O2 -w -fPIC -fvisibility=hidden -ffunction-sections -fdata-sections -include cstdint
     -DNDEBUG=1 -DLZ4=1 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX
     -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT
+    # With the second, RocksDB prepares a file's dictionary once instead of for each block that it reads. The files are the same.
+    -DZSTD=1 -DZSTD_STATIC_LINKING_ONLY
 )
 readonly unit_memory_kib=$((2 << 20))
 readonly progress_seconds=30
 
 # Everything that changes the library is in its directory's name.
 key=$({
-    grep -A1 -E '^name = "(librocksdb|lz4)-sys"$' Cargo.lock
+    grep -A1 -E '^name = "(librocksdb|lz4|zstd)-sys"$' Cargo.lock
     "$cxx" --version
     printf '%s\n' "${units[@]}" "$unused" "${flags[@]}"
 } | sha256sum | cut -c1-16)
@@ -60,7 +62,7 @@ write_units() {
 # Units that an interrupted run has finished are kept.
 compile() {
     [ ! -e "$out/$1.o" ] || return 0
-    "$cxx" "${flags[@]}" -I"$rocksdb/rocksdb/include" -I"$rocksdb/rocksdb" -I"$rocksdb" -I"$lz4/liblz4/lib" \
+    "$cxx" "${flags[@]}" -I"$rocksdb/rocksdb/include" -I"$rocksdb/rocksdb" -I"$rocksdb" -I"$lz4/liblz4/lib" -I"$zstd/zstd/lib" \
         -I"$rocksdb/rocksdb/third-party/gtest-1.8.1/fused-src" -c "$out/$1.cc" -o "$out/$1.partial"
     mv "$out/$1.partial" "$out/$1.o"
 }
@@ -78,6 +80,7 @@ build() {
     metadata=$(cargo metadata --locked --format-version 1 --filter-platform "$(rustc --print host-tuple)")
     rocksdb=$(crate_dir librocksdb-sys)
     lz4=$(crate_dir lz4-sys)
+    zstd=$(crate_dir zstd-sys)
     names=$(write_units)
     jobs=$(awk -v unit=$unit_memory_kib '$1 == "MemAvailable:" { print int($2 / unit) }' /proc/meminfo)
     jobs=$((jobs < 1 ? 1 : jobs > $(nproc) ? $(nproc) : jobs))
