@@ -113,7 +113,7 @@ async fn client_go_leaves_an_apiserver_that_is_cut_off() {
 }
 
 /// haproxy with the manual's configuration, and its log.
-fn haproxy(servers: &[Apiserver], pki: &Path) -> Option<(Running, PathBuf)> {
+fn haproxy(servers: &[Apiserver], pki: &Path, name: &str) -> Option<(Running, PathBuf)> {
     let mut config = include_str!("../../../packaging/haproxy/haproxy.cfg")
         .replace("bind :6443", &format!("bind 127.0.0.1:{}", free_port()))
         .replace("/etc/haproxy/kubernetes-ca.crt", pki.join("ca.crt").to_str().unwrap());
@@ -121,7 +121,7 @@ fn haproxy(servers: &[Apiserver], pki: &Path) -> Option<(Running, PathBuf)> {
         config = config.replace(&format!("10.0.0.{host}:6443"), &format!("127.0.0.1:{}", server.port));
     }
     assert!(!config.contains(":6443"), "haproxy must stay on loopback");
-    let (file, log) = (pki.join("haproxy.cfg"), pki.join("haproxy.log"));
+    let (file, log) = (pki.join(format!("{name}.cfg")), pki.join(format!("{name}.log")));
     std::fs::write(&file, format!("global\n    log stderr daemon\n    maxconn 100\n    nbthread 1\n{config}")).unwrap();
     let mut command = Command::new("/usr/sbin/haproxy");
     command.args(["-db", "-f"]).arg(file).stderr(std::fs::File::create(&log).unwrap());
@@ -136,19 +136,10 @@ async fn slow_disk_takes_no_apiserver_out_of_haproxy() {
         servers.push(Apiserver::start(&etcd, pki.path(), &format!("192.0.2.{host}")));
         servers[host - 1].ready().await;
     }
-    let Some((_haproxy, log)) = haproxy(&servers, pki.path()) else {
+    let Some((_haproxy, log)) = haproxy(&servers, pki.path(), "early") else {
         fairlead_dev::skip!("there is no haproxy here");
         return;
     };
-    // A new haproxy takes a server out at its first failed check. A third of these checks are the deciding ones.
-    let is_checked = |line: &str| {
-        let count = line.rsplit(' ').next().and_then(|count| count.parse::<u32>().ok());
-        line.contains("name=\"etcd-member\"") && count >= Some(9)
-    };
-    for server in &servers {
-        eventually("haproxy checks", async || server.ask("GET", "/metrics/slis", "").await.1.lines().any(is_checked))
-            .await;
-    }
     let client = Client::connect([&etcd.url], Options::default()).unwrap();
     for microseconds in [1_200_000, 3_000_000] {
         let mut command = Command::new("strace");
@@ -165,8 +156,17 @@ async fn slow_disk_takes_no_apiserver_out_of_haproxy() {
                 sleep(Duration::from_secs(2)).await;
             }
         };
-        timeout(Duration::from_secs(15), writing).await.ok();
+        let starting_late = async {
+            sleep(Duration::from_secs(5)).await;
+            haproxy(&servers, pki.path(), "late").unwrap()
+        };
+        let (_, (_late, log)) = tokio::join!(timeout(Duration::from_secs(15), writing), starting_late);
+        assert_all_stayed(&log);
     }
+    assert_all_stayed(&log);
+}
+
+fn assert_all_stayed(log: &Path) {
     let log = std::fs::read_to_string(log).unwrap();
     assert!(log.contains("Server quick/quick-1 is DOWN"), "the disk was not slow: {log}");
     assert!(!log.contains("Server kubernetes/"), "{log}");
