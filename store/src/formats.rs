@@ -10,7 +10,7 @@ pub const IDENTITY: u32 = data_dir::FORMAT;
 /// The Raft log's segment files.
 pub const LOG: u32 = log::FORMAT_VERSION;
 /// The state in RocksDB, whose format record ends with this digit.
-pub const STATE: u32 = (schema::FORMAT_3[schema::FORMAT_3.len() - 1] - b'0') as u32;
+pub const STATE: u32 = (schema::FORMAT_4[schema::FORMAT_4.len() - 1] - b'0') as u32;
 /// The snapshot files that members send each other.
 pub const SNAPSHOT: u32 = snapshot_file::VERSION;
 /// The segments of a continuous archive.

@@ -257,6 +257,11 @@ fn found_log(folder: &Path, index: u64) -> Result<(), Error> {
 fn fill(snapshot: &Path, form: Form, config: &Config, engine: OpenEngine, options: Options) -> Result<Summary, Error> {
     let dir = DataDir::open_for_restore(config, rand::random())?;
     let engine = raft::open_state(&dir.state, engine)?;
+    // First, so that the values are compressed as they are loaded.
+    let mut stamp = Batch::default();
+    stamp.put(Family::Meta, schema::META_FORMAT, schema::FORMAT_4);
+    engine.write(stamp)?;
+    engine.flush()?;
     let summary = load(snapshot, form, &*engine, options)?;
     let members = data_dir::initial_ids(config).into_iter().map(|(_, id, urls)| (id, urls)).collect();
     let index = summary.header.applied.map_or(0, |applied| applied.index);

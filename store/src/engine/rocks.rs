@@ -8,6 +8,7 @@
 //! Sources: RocksDB wiki "Atomic flush", "Delete A Range Of Keys"; `include/rocksdb/convenience.h` (`DeleteFilesInRange`).
 
 mod background;
+mod compression;
 mod directory;
 #[cfg(test)]
 mod full_disk_test;
@@ -29,6 +30,7 @@ use rocksdb::{
 };
 
 use self::background::{Wish, Work, check_running, compact_on_wish, drop_files, flush, is_backlogged, send_wish};
+use self::compression::{Compression, with_zstd};
 pub(crate) use self::directory::{DAMAGE_NOTE, table_that_fails_with};
 use self::garbage::Garbage;
 use self::options::{database_options, family_options};
@@ -67,6 +69,7 @@ pub struct RocksEngine {
     holds: Arc<Holds<Wish>>,
     compactor: Option<JoinHandle<()>>,
     garbage: Arc<Garbage>,
+    compression: Arc<Compression>,
     /// Dropped after the database is closed, for fields go in this order.
     folder: Folder,
 }
@@ -98,8 +101,13 @@ impl RocksEngine {
     pub fn open(folder: &Path, config: &Config) -> Result<RocksEngine, Error> {
         let refused = |reason: String| Error::Open { path: folder.display().to_string(), reason };
         let cache = Cache::new_lru_cache(config.block_cache_bytes);
-        let families = Family::ALL.map(|f| ColumnFamilyDescriptor::new(f.name(), family_options(f, &cache, config)));
         let is_new = !directory::has_tables(folder).map_err(|e| refused(e.to_string()))?;
+        let compression = Arc::new(if is_new { Compression::new(false) } else { Compression::of(folder) });
+        let families = Family::ALL.map(|family| {
+            let options = family_options(family, &cache, config);
+            let is_compressed = family == Family::Base && compression.is_on();
+            ColumnFamilyDescriptor::new(family.name(), if is_compressed { with_zstd(options) } else { options })
+        });
         // `drop` decides on the last flush.
         let options = database_options(config).get_options_from_string("avoid_flush_during_shutdown=true");
         let mut options = options.map_err(|e| refused(e.to_string()))?;
@@ -115,16 +123,16 @@ impl RocksEngine {
         let (wishes, received) = sync_channel(WISHES_MAX);
         let db = Arc::new(db);
         let garbage = Arc::new(Garbage::default());
-        let (for_wishes, to_remove) = (db.clone(), garbage.clone());
+        let (for_wishes, to_remove, to_switch) = (db.clone(), garbage.clone(), compression.clone());
         let compactor = std::thread::Builder::new()
             .name("engine-compact".to_owned())
-            .spawn(move || compact_on_wish(&for_wishes, &received, &to_remove))
+            .spawn(move || compact_on_wish(&for_wishes, &received, &to_remove, &to_switch))
             .map_err(|e| refused(format!("cannot start the compaction thread: {e}")))?;
         let folder = Folder::new(folder, true);
         let deferred = wishes.clone();
         let holds = Holds::new(move |wish| send_wish(&deferred, wish));
         let (wishes, compactor) = (Some(wishes), Some(compactor));
-        let engine = RocksEngine { db, no_log, wishes, holds, compactor, garbage, folder };
+        let engine = RocksEngine { db, no_log, wishes, holds, compactor, garbage, compression, folder };
         match engine.get(Family::Meta, schema::META_FORMAT)? {
             None => {
                 let mut stamp = Batch::default();
@@ -136,7 +144,7 @@ impl RocksEngine {
             Some(found) => {
                 return Err(refused(format!(
                     "it has format {found:?}, but this binary supports up to {:?}; start the binary that wrote it",
-                    Bytes::from_static(schema::FORMAT_3)
+                    Bytes::from_static(schema::FORMAT_4)
                 )));
             }
         }
@@ -225,10 +233,15 @@ impl Engine for RocksEngine {
                 Op::DeleteRange(family, from, to) => out.delete_range_cf(handles[*family as usize], from, to),
             }
         }
-        if let Some(format) = schema::format_needed_by(&batch.ops) {
+        let format = self.compression.format_after(batch);
+        if let Some(format) = format {
             out.put_cf(handles[Family::Meta as usize], schema::META_FORMAT, format);
         }
         self.db.write_opt(out, &self.no_log).map_err(|e| error("write", e))?;
+        if format == Some(schema::FORMAT_4) && self.compression.allow() {
+            // Before it rewrites the old tables, the background thread makes the switch.
+            self.compact_soon(Family::Base, &[], &[u8::MAX]);
+        }
         if self.garbage.needs_flush_after(batch) {
             self.clean_up(Family::Latest, &[], &[], Work::Flush);
         }
@@ -238,7 +251,7 @@ impl Engine for RocksEngine {
     fn flush(&self) -> Result<(), Error> {
         // A stopped database would queue the request and spend a second on rejecting it. It resumes only once that queue is
         // empty, so callers that retry could keep it stopped for ever.
-        self.check_running().and_then(|()| flush(&self.db)).map_err(|e| error("flush", e))
+        self.check_running().and_then(|()| flush(&self.db, &self.compression)).map_err(|e| error("flush", e))
     }
 
     fn get_durable(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {

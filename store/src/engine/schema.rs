@@ -29,6 +29,10 @@ pub(crate) const FORMAT_2_CLUSTER_VERSION: u32 = 3;
 pub(crate) const FORMAT_3: &[u8] = b"fairlead state 3";
 /// The cluster version from which a state has [`FORMAT_3`].
 pub(crate) const FORMAT_3_CLUSTER_VERSION: u32 = 5;
+/// The format of a state from cluster version 9 on, and of a restored one: the rows of [`FORMAT_3`], in tables that may use zstd.
+pub(crate) const FORMAT_4: &[u8] = b"fairlead state 4";
+/// The cluster version from which a state has [`FORMAT_4`].
+const FORMAT_4_CLUSTER_VERSION: u32 = 9;
 /// Meta: the first revision in [`FORMAT_3`], a record of `mvcc::layout`.
 pub(crate) const META_INDEXED: &[u8] = b"indexed";
 /// Meta: how far older values have been moved apart, a record of `mvcc::apart`.
@@ -80,7 +84,7 @@ pub(crate) fn has_flag(value: &[u8], flag: u8) -> bool {
 
 /// Whether this binary reads a state of `format`.
 pub(crate) fn is_known_format(format: &[u8]) -> bool {
-    [FORMAT, FORMAT_2, FORMAT_3].contains(&format)
+    [FORMAT, FORMAT_2, FORMAT_3, FORMAT_4].contains(&format)
 }
 
 /// The format that a batch needs, if it sets a cluster version that has one. Engines write it in the same batch, so that no
@@ -91,9 +95,13 @@ pub(super) fn format_needed_by(ops: &[Op]) -> Option<&'static [u8]> {
         Op::Put(Family::Meta, key, format) if key == META_FORMAT && format == FORMAT_3 => {
             Some(FORMAT_3_CLUSTER_VERSION)
         }
+        Op::Put(Family::Meta, key, format) if key == META_FORMAT && format == FORMAT_4 => {
+            Some(FORMAT_4_CLUSTER_VERSION)
+        }
         _ => None,
     });
     match versions.max()? {
+        FORMAT_4_CLUSTER_VERSION.. => Some(FORMAT_4),
         FORMAT_3_CLUSTER_VERSION.. => Some(FORMAT_3),
         FORMAT_2_CLUSTER_VERSION.. => Some(FORMAT_2),
         _ => None,
@@ -103,7 +111,7 @@ pub(super) fn format_needed_by(ops: &[Op]) -> Option<&'static [u8]> {
 /// The cluster version whose format the state may use, by the records that `meta` returns.
 pub(crate) fn cluster_version_of_format(meta: impl Fn(&[u8]) -> Result<Option<Bytes>, Error>) -> Result<u32, Error> {
     let by_format = match meta(META_FORMAT)?.as_deref() {
-        Some(FORMAT_3) => FORMAT_3_CLUSTER_VERSION,
+        Some(FORMAT_3 | FORMAT_4) => FORMAT_3_CLUSTER_VERSION,
         Some(FORMAT_2) => FORMAT_2_CLUSTER_VERSION,
         _ => 0,
     };

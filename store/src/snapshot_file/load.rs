@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use super::{Block, Error, Reader, Scope, Summary};
-use crate::engine::schema::{FORMAT_3, META_FORMAT, is_known_format};
+use crate::engine::schema::{FORMAT_4, META_FORMAT, is_known_format};
 use crate::engine::{Batch, Direction, Engine, Family};
 use crate::mvcc;
 
@@ -57,7 +57,7 @@ pub(super) fn refuse_other_form(path: &Path, block: &Block) -> Result<(), Error>
         Some((_, form)) if !is_known_format(form) => Err(Error::StateForm {
             file: path.display().to_string(),
             found: String::from_utf8_lossy(form).into_owned(),
-            known: String::from_utf8_lossy(FORMAT_3).into_owned(),
+            known: String::from_utf8_lossy(FORMAT_4).into_owned(),
         }),
         _ => Ok(()),
     }

@@ -8,7 +8,7 @@ use bytes::BufMut;
 use super::frame::{FrameWriter, Kind};
 use super::header::Footer;
 use super::{BLOCK_BYTES_TARGET, Error, FRAME_BYTES_MAX, FamilyCount, Header, Summary};
-use crate::engine::{Direction, Family, Snapshot};
+use crate::engine::{Direction, Family, Snapshot, schema};
 
 /// Bytes of a record beside its key and value: the two lengths.
 pub(super) const RECORD_HEAD_BYTES: usize = 4 + 4;
@@ -64,6 +64,9 @@ impl<W: Write> Writer<W> {
     }
 
     fn record(&mut self, count: &mut FamilyCount, key: &[u8], value: &[u8]) -> Result<(), Error> {
+        // Format 4 differs only in its tables, so releases that cannot read those can still take its rows.
+        let is_format_4 = count.family == Family::Meta && key == schema::META_FORMAT && value == schema::FORMAT_4;
+        let value = if is_format_4 { schema::FORMAT_3 } else { value };
         let bytes = key.len() + value.len();
         if bytes > FRAME_BYTES_MAX - RECORD_HEAD_BYTES {
             return Err(Error::RecordTooLarge { family: count.family.name(), bytes });

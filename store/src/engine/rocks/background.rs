@@ -4,6 +4,7 @@ use std::sync::mpsc::{Receiver, SyncSender};
 
 use rocksdb::{BottommostLevelCompaction, CompactOptions, DB, FlushOptions, WriteBatch, WriteOptions, properties};
 
+use super::compression::Compression;
 use super::garbage::{Garbage, Rest};
 use super::{error, handle};
 use crate::engine::{Error, Family};
@@ -45,10 +46,15 @@ pub(super) fn is_backlogged(db: &DB, family: Family) -> bool {
     (count(properties::NUM_IMMUTABLE_MEM_TABLE) >= 2 || count(&*level_0) >= 16) && check_running(db).is_ok()
 }
 
-pub(super) fn flush(db: &DB) -> Result<(), rocksdb::Error> {
+pub(super) fn flush(db: &DB, compression: &Compression) -> Result<(), rocksdb::Error> {
+    let is_switch_due = compression.is_due();
     let mut waiting = FlushOptions::default();
     waiting.set_wait(true);
-    db.flush_cfs_opt(&Family::ALL.map(|family| handle(db, family)).each_ref(), &waiting)
+    db.flush_cfs_opt(&Family::ALL.map(|family| handle(db, family)).each_ref(), &waiting)?;
+    if is_switch_due {
+        compression.turn_on(db);
+    }
+    Ok(())
 }
 
 pub(super) fn send_wish(wishes: &SyncSender<Wish>, wish: Wish) {
@@ -62,7 +68,7 @@ pub(super) fn drop_files(db: &DB, wish: &Wish) -> Result<(), Error> {
     db.delete_file_in_range_cf(handle(db, wish.family), &wish.from, &wish.to).map_err(|e| error("file deletion", e))
 }
 
-pub(super) fn compact_on_wish(db: &DB, wishes: &Receiver<Wish>, garbage: &Garbage) {
+pub(super) fn compact_on_wish(db: &DB, wishes: &Receiver<Wish>, garbage: &Garbage, compression: &Compression) {
     while let Ok(wish) = wishes.recv() {
         let compact = |last_level| {
             let mut options = CompactOptions::default();
@@ -71,6 +77,15 @@ pub(super) fn compact_on_wish(db: &DB, wishes: &Receiver<Wish>, garbage: &Garbag
             db.compact_range_cf_opt(handle(db, wish.family), Some(&wish.from), Some(&wish.to), &options);
         };
         match wish.work {
+            // Tables that are in the last level already may have an older compression, and small ones a dictionary each.
+            Work::Compact if wish.family == Family::Base => {
+                match check_running(db)
+                    .and_then(|()| if compression.is_due() { flush(db, compression) } else { Ok(()) })
+                {
+                    Ok(()) => compact(BottommostLevelCompaction::ForceOptimized),
+                    Err(error) => tracing::warn!(%error, "engine: cannot rewrite the large values; defragment later"),
+                }
+            }
             Work::Compact => compact(BottommostLevelCompaction::IfHaveCompactionFilter),
             Work::DropFiles => {
                 if let Err(error) = drop_files(db, &wish) {
@@ -84,7 +99,7 @@ pub(super) fn compact_on_wish(db: &DB, wishes: &Receiver<Wish>, garbage: &Garbag
                 garbage.remove(wish.family, rest, || compact(BottommostLevelCompaction::ForceOptimized))
             }
             Work::Flush => {
-                if let Err(error) = flush(db) {
+                if let Err(error) = flush(db, compression) {
                     tracing::debug!(%error, "engine: failed to flush tombstones");
                 }
                 garbage.release();

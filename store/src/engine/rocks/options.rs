@@ -81,7 +81,9 @@ pub(super) fn block_options(family: Family, cache: &Cache) -> BlockBasedOptions 
     // Indexes and filters grow with the keys, so they share the block cache. Whole, they would push each other out of it.
     blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     blocks.set_partition_filters(true);
-    blocks.set_cache_index_and_filter_blocks(true);
+    // Each table of `base` keeps its dictionary and its top level. A bulk scan or a merge, which spare the cache, would otherwise
+    // read the dictionary again for each block.
+    blocks.set_cache_index_and_filter_blocks(family != Family::Base);
     blocks.set_pin_top_level_index_and_filter(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     blocks.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
@@ -94,6 +96,11 @@ pub(super) fn family_options(family: Family, cache: &Cache, config: &Config) -> 
     let text = format!("bottommost_file_compaction_delay={delay};uncache_aggressiveness={UNCACHE_AGGRESSIVENESS}");
     let mut options = Options::default().get_options_from_string(text).expect("RocksDB knows these options");
     options.set_block_based_table_factory(&block_options(family, cache));
+    if family == Family::Base {
+        // A release without zstd must be able to open the tables, or it would report damage instead of a newer format.
+        let text = "block_based_table_factory={enable_index_compression=false}";
+        options = options.get_options_from_string(text).expect("RocksDB knows this option");
+    }
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_level_compaction_dynamic_level_bytes(true);
     options.set_write_buffer_size(if BULKY.contains(&family) {

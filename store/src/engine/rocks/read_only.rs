@@ -6,6 +6,7 @@ use std::sync::Arc;
 use rocksdb::statistics::Ticker;
 use rocksdb::{BlockBasedTablePinningTier, Cache, ColumnFamilyDescriptor, DB, WriteOptions, properties};
 
+use super::compression::Compression;
 use super::options::{block_options, bulk_options};
 use super::{Config, Folder, RocksEngine, database_options, error, family_options};
 use crate::engine::holds::Holds;
@@ -38,6 +39,7 @@ impl RocksEngine {
             holds: Holds::new(drop),
             compactor: None,
             garbage: Arc::default(),
+            compression: Arc::new(Compression::new(false)),
             folder: Folder::new(directory, false),
         })
     }
