@@ -5,7 +5,7 @@
 //! next SYN goes to another one. An established connection survives any suspicion. It ends only when its endpoint is unreachable
 //! and the API no longer lists it as serving.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 
@@ -55,8 +55,13 @@ impl Stale {
 
 pub(crate) type Suspects = BTreeMap<Address, Stale>;
 
-/// Returns the number of deleted flows. `unreachable` is what the suspects were derived with.
-pub(crate) async fn delete_stale(mut suspects: Suspects, unreachable: Unreachable) -> io::Result<usize> {
+/// Returns the number of deleted flows. `unreachable` is what the suspects were derived with. Established TCP connections
+/// to the endpoints in `spared` stay.
+pub(crate) async fn delete_stale(
+    mut suspects: Suspects,
+    unreachable: Unreachable,
+    spared: BTreeSet<SocketAddr>,
+) -> io::Result<usize> {
     if unreachable == Unreachable::default() {
         suspects.retain(|_, stale| !matches!(stale, Stale::Lost { .. }));
     }
@@ -67,6 +72,9 @@ pub(crate) async fn delete_stale(mut suspects: Suspects, unreachable: Unreachabl
     let deleted = conntrack::take(move |flow: &Flow, is_answered| {
         let protocols = [Protocol::Tcp, Protocol::Udp, Protocol::Sctp];
         let Some(protocol) = protocols.into_iter().find(|each| each.number() == flow.protocol) else { return false };
+        if is_answered && protocol == Protocol::Tcp && spared.contains(&flow.backend) {
+            return false;
+        }
         let (ip, port) = (flow.destination.ip(), flow.destination.port());
         let find = |at| suspects.get(&Address { family: Family::of(ip), ip: at, protocol, port });
         let stale = find(Some(ip)).or_else(|| find(None).filter(|_| !ip.is_loopback() && local.contains(&ip)));

@@ -6,6 +6,7 @@
 //! [`Proxy`] runs in the node agent, and [`command`] runs it alone with kube-proxy's flags. `docs/cluster/services.md` describes the
 //! behaviour, which follows kube-proxy's nftables mode.
 
+mod apiservers;
 mod challenge;
 pub mod command;
 mod config;

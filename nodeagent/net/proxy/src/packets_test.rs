@@ -153,9 +153,19 @@ impl Lab {
         self.settle().await;
     }
 
+    /// The Service `kubernetes`, at the cluster IP and node port of [`Lab::web`].
+    pub(crate) async fn kubernetes(&mut self, endpoints: &[&str]) {
+        self.service("kubernetes", &format!("type: NodePort, clusterIP: 10.0.0.10, {PORTS}"), endpoints);
+        self.settle().await;
+    }
+
     pub(crate) async fn set_endpoints(&mut self, endpoints: &[&str]) {
-        let endpoints: Vec<Endpoint> = slice("web", endpoints).endpoints().iter().cloned().collect();
-        self.cluster.edit("web-ipv4", |slice: &mut EndpointSlice| slice.set_endpoints(endpoints));
+        self.set_endpoints_of("web", endpoints).await;
+    }
+
+    pub(crate) async fn set_endpoints_of(&mut self, service: &str, endpoints: &[&str]) {
+        let endpoints: Vec<Endpoint> = slice(service, endpoints).endpoints().iter().cloned().collect();
+        self.cluster.edit(&format!("{service}-ipv4"), |slice: &mut EndpointSlice| slice.set_endpoints(endpoints));
         self.settle().await;
     }
 }

@@ -22,6 +22,7 @@ use prometheus::Registry;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, sleep};
 
+use crate::apiservers::Apiservers;
 use crate::health::{Health, HealthChecks};
 use crate::metrics::Metrics;
 use crate::service::{Host, Plan};
@@ -73,6 +74,7 @@ pub struct Proxy {
     unreachable: watch::Receiver<Unreachable>,
     /// The value of `unreachable` that the plans are made with.
     avoided: Unreachable,
+    apiservers: Apiservers,
 }
 
 impl Proxy {
@@ -98,6 +100,7 @@ impl Proxy {
             triggers: Vec::new(),
             unreachable: watch::Sender::default().subscribe(),
             avoided: Unreachable::default(),
+            apiservers: Apiservers::default(),
         }
     }
 
@@ -200,10 +203,16 @@ impl Proxy {
             self.metrics.last_queued.set(seconds(clock::now()));
         }
         let (services, slices) = (self.services.lister(), self.slices.lister());
+        let kubernetes = Key::new("default", "kubernetes");
         for key in std::mem::take(&mut self.dirty) {
             let plan = services
                 .get(&key)
                 .and_then(|service| Plan::new(&self.state.host, &service, &slices_of(&slices, &key), &self.avoided));
+            if key == kubernetes {
+                let backends = plan.iter().flat_map(|plan| &plan.frontends).map(|frontend| &frontend.backends);
+                let listed = backends.flat_map(|each| each.serving.iter().chain(&each.suspected));
+                self.apiservers.update(listed.copied(), Instant::now());
+            }
             let problems = self.state.set(&key, plan);
             self.report("FailedToProxy", problems);
             tokio::task::coop::consume_budget().await;
@@ -233,7 +242,11 @@ impl Proxy {
     }
 
     async fn delete_stale_flows(&mut self) {
-        match flows::delete_stale(std::mem::take(&mut self.state.suspects), self.avoided.clone()).await {
+        if self.apiservers.expire(Instant::now()) {
+            self.state.suspect_all();
+        }
+        let suspects = std::mem::take(&mut self.state.suspects);
+        match flows::delete_stale(suspects, self.avoided.clone(), self.apiservers.spared()).await {
             Ok(deleted) => self.metrics.deleted_flows.inc_by(deleted as u64),
             Err(error) => tracing::warn!(%error, "cannot delete stale flows from conntrack"),
         }

@@ -112,6 +112,17 @@ async fn a_removed_endpoint_keeps_its_connections_until_it_is_unreachable() {
 }
 
 #[tokio::test]
+async fn an_unreachable_apiserver_keeps_its_connections_when_its_lease_expires() {
+    fairlead_nft::skip_without_root!();
+    let mut lab = Lab::started(config()).await;
+    lab.kubernetes(&[FAR]).await;
+    let mut connections = lab.connect_to_far().await;
+    lab.suspect_far(true).await;
+    lab.set_endpoints_of("kubernetes", &[A]).await;
+    expect_intact(&mut connections).await;
+}
+
+#[tokio::test]
 async fn a_client_with_affinity_has_one_stand_in_and_returns_to_its_endpoint() {
     fairlead_nft::skip_without_root!();
     let mut lab = Lab::started(config()).await;
