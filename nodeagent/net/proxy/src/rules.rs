@@ -190,7 +190,8 @@ impl Builder<'_> {
     }
 
     /// Each endpoint has a set of its clients, which is deleted with it. The clients of a `displaced` one stay in its set and enter
-    /// no other, so they return to it. Meanwhile a hash of their address chooses.
+    /// no other, so they return to it. Meanwhile a hash of their address chooses. They also enter the set `moved`, so that the
+    /// same hash chooses for good if their endpoint is removed.
     fn sticky(
         &mut self,
         endpoints: &[SocketAddr],
@@ -205,21 +206,14 @@ impl Builder<'_> {
             items.push(Item::dynamic_set(&set, text!("type ", family.address_type()), seconds));
             (text!(family, " saddr @", set, " "), text!("update @", set, " { ", family, " saddr } "))
         };
-        let (mut known, mut new) = (Vec::new(), Vec::new());
+        let moved = Name::hashed("moved", &format!("{identity} {family:?} {seconds}"));
+        self.items.push(Item::dynamic_set(&moved, text!("type ", family.address_type()), seconds));
+        let by_hash = |index: usize| text!("jhash ", family, " saddr mod ", endpoints.len(), " seed 1 == ", index, " ");
+        let (mut known, mut settling, mut new) = (Vec::new(), Vec::new(), Vec::new());
         if !displaced.is_empty() {
-            let by_hash = |(index, endpoint): (usize, &SocketAddr)| {
-                text!(
-                    "jhash ",
-                    family,
-                    " saddr mod ",
-                    endpoints.len(),
-                    " seed 1 == ",
-                    index,
-                    " ",
-                    dnat(protocol, *endpoint)
-                )
-            };
-            let stand_in = self.goto("stand-in", endpoints.iter().enumerate().map(by_hash).collect());
+            let mut rules = vec![text!("update @", moved, " { ", family, " saddr }")];
+            rules.extend(endpoints.iter().enumerate().map(|(index, to)| text!(by_hash(index), dnat(protocol, *to))));
+            let stand_in = self.goto("stand-in", rules);
             for endpoint in displaced {
                 let (is_client, remember) = clients(&mut self.items, endpoint);
                 known.push(text!(is_client, remember, stand_in));
@@ -230,8 +224,10 @@ impl Builder<'_> {
             known.push(text!(is_client, remember, dnat));
             // The second rule serves new clients when the set is full.
             let chain = self.goto("endpoint", vec![text!(remember, dnat), dnat]);
+            settling.push(text!(family, " saddr @", moved, " ", by_hash(index), chain));
             new.push(text!("numgen random mod ", endpoints.len() - index, " 0 ", chain));
         }
+        known.extend(settling);
         known.extend(new);
         known
     }

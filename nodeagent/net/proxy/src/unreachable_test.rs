@@ -139,6 +139,23 @@ async fn a_client_with_affinity_has_one_stand_in_and_returns_to_its_endpoint() {
 }
 
 #[tokio::test]
+async fn a_client_with_affinity_stays_with_its_stand_in_when_its_endpoint_is_removed() {
+    fairlead_nft::skip_without_root!();
+    let mut lab = Lab::started(config()).await;
+    lab.web("sessionAffinity: ClientIP", &[FAR]).await;
+    lab.suspect_far(true).await;
+    // A random choice would pass one round in two.
+    for _ in 0..6 {
+        lab.set_endpoints(&[FAR]).await;
+        assert_eq!(outcomes(&lab.pod, SERVICE).await, ["far from 100.64.0.9"]);
+        lab.set_endpoints(&[A, B, FAR]).await;
+        let stand_in = outcomes(&lab.pod, SERVICE).await;
+        lab.set_endpoints(&[A, B]).await;
+        assert_eq!(outcomes(&lab.pod, SERVICE).await, stand_in);
+    }
+}
+
+#[tokio::test]
 async fn a_flow_to_another_machines_node_port_stays_although_any_address_can_be_bound() {
     fairlead_nft::skip_without_root!();
     let mut lab = Lab::started(config()).await;
