@@ -26,6 +26,8 @@ const CONFIRMED_TICKS: u32 = 100;
 const GRACE_TICKS: u32 = 600;
 /// How long the node takes part in elections without an update. By then its addresses have expired, since nothing renews them.
 const UPDATE_TICKS_MAX: u32 = 600;
+/// A holder without caches states no version of the Nodes. Neither does an isolated node, which must lose to it.
+const SCORE_WITHOUT_CACHES: u64 = u64::MAX;
 
 /// What the caches say.
 #[derive(Clone, Debug, Default)]
@@ -237,7 +239,7 @@ impl Decisions {
             let open = match view {
                 Some(view) => view.open.get(address).copied(),
                 None => (is_held && entry.interface.is_some())
-                    .then_some(Open { version: entry.versions.service, rank: Some((WATCHERS, 0)) }),
+                    .then_some(Open { version: entry.versions.service, rank: Some((WATCHERS, SCORE_WITHOUT_CACHES)) }),
             };
             if let Some(view) = view {
                 entry.claimed = view.claims.get(address).copied().unwrap_or(view.claims_version.saturating_add(1));

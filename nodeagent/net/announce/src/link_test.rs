@@ -171,6 +171,22 @@ fn a_server_that_returns_with_the_newest_nodes_takes_no_address_of_another() {
 }
 
 #[test]
+fn a_node_that_returns_takes_no_address_of_an_agent_without_caches() {
+    for seed in 0..SEEDS {
+        let mut link = Link::new(seed, 2);
+        let (own, record) = (link.nodes[1].held.clone(), link.nodes[1].agent.take().unwrap().record());
+        (link.nodes[1].agent, link.nodes[1].has_caches) = (Some(Decisions::new(record)), false);
+        link.nodes[0].is_on_link = false;
+        link.run(7 * SECOND);
+        assert_eq!(link.nodes[0].held.len(), ADDRESSES, "seed {seed}");
+        link.nodes[0].is_on_link = true;
+        link.run(3 * SECOND);
+        assert_eq!(link.nodes[1].held, own, "seed {seed}");
+        assert_eq!(link.holders(), link.firsts(), "seed {seed}");
+    }
+}
+
+#[test]
 fn a_cordoned_node_hands_its_addresses_over_and_holds_them_only_as_the_last_one() {
     for seed in 0..SEEDS {
         let mut link = Link::new(seed, 3);
