@@ -17,7 +17,7 @@ use crate::identity::{ClusterId, Membership};
 use crate::isolation::Isolation;
 
 /// In how many ticks a withdrawal is sent unasked, because a frame can be lost.
-const REPEATS: u32 = 10;
+pub(crate) const REPEATS: u32 = 10;
 /// How many addresses without a Service are remembered. The one with the oldest Service is forgotten first.
 const CLOSED_MAX: usize = 1024;
 /// How long an apiserver's confirmation outweighs withdrawals. One that is repeated is checked again sooner than that.
