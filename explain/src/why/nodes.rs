@@ -12,6 +12,9 @@ use crate::text::shell_word;
 /// The labels of the Node of a `fairlead server`, and of one that runs a member of the store.
 const SERVER: &str = "fairlead.io/server";
 const STORE_ROLE: &str = "node-role.kubernetes.io/etcd";
+/// This cluster's API cannot show it, because such an agent reports to the other store.
+const FORMER_SERVER: &str = "If its agent runs, it may report to a former server, such as one from before a restore: \
+    switch that off, and restart the agent with a current --server";
 
 pub(super) fn node(cx: &Context, node: &Node) -> Option<Report> {
     not_ready(cx, node).or_else(|| pressure(cx, node)).or_else(|| {
@@ -58,6 +61,7 @@ pub(super) fn not_ready(cx: &Context, node: &Node) -> Option<Report> {
                 .evidence(node.label(STORE_ROLE).and(node.label(SERVER)).map(|_| {
                     "It is a server: while its member of the store is down, no other server can join".to_owned()
                 }))
+                .evidence(node.label(SERVER).is_none().then(|| FORMER_SERVER.to_owned()))
                 .fix(removal(cx, node)),
             )
         }
@@ -160,4 +164,27 @@ pub(super) fn stopped_component(cx: &Context, name: &str) -> Option<Report> {
         )
         .evidence(lease.holder_identity().map(|holder| format!("last holder: {holder}")))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_typed::Instant;
+
+    use super::super::why_test::object;
+    use super::super::{Fact, Facts};
+    use super::FORMER_SERVER;
+
+    #[test]
+    fn a_silent_agent_may_report_to_a_former_server() {
+        let node = object("Node", "a", "", "status: {conditions: [{type: Ready, status: Unknown}]}");
+        let mut facts = Facts::new(Instant { seconds: 2_000_000_000, nanos: 0 }, "kubectl");
+        let report = loop {
+            let query = match facts.explain(&node) {
+                Ok(report) => break report,
+                Err(query) => *query,
+            };
+            facts.insert(query, Fact::Objects(Vec::new()));
+        };
+        assert!(report.evidence.iter().any(|line| line == FORMER_SERVER), "{report}");
+    }
 }
