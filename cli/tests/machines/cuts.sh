@@ -7,6 +7,8 @@ readonly ADDRESSES=(10.0.0.{100..107})
 machines=()
 # Those that run the release in RELEASE_BIN. It resets the connections that pass through it.
 old=()
+# If set, kube-proxy takes the place of our Service proxy, in this mode. It is the control, so what it loses is only printed.
+kube_proxy_mode=
 
 is_old() { [[ " ${old[*]} " == *" $1 "* ]]; }
 holders() { python3 "$TESTS/holders.py" "$1" "${ADDRESSES[@]}"; }
@@ -52,10 +54,23 @@ is_whole() {
         on 1 'fairlead net status'
 }
 
+start_kube_proxies() {
+    local machine
+    on 1 'kubectl config view --raw --flatten' >proxy.kubeconfig
+    for machine in "${machines[@]}"; do
+        # The limit of connections belongs to the whole machine.
+        on "$machine" "exec kube-proxy --kubeconfig=proxy.kubeconfig --master=https://10.0.0.1:6443 --proxy-mode=$kube_proxy_mode \
+            --cluster-cidr=10.42.0.0/16 --conntrack-max-per-core=0" &>"n$machine-proxy.log" &
+        disown
+    done
+    for machine in "${machines[@]}"; do eventually on "$machine" 'curl -sk -m 2 https://10.43.0.1'; done
+}
+
 # start_cluster MACHINE...: the first is 1, the server.
 start_cluster() {
-    local machine path
+    local machine path flags=()
     machines=("$@")
+    [ -z "$kube_proxy_mode" ] || flags=(--nodeagent-arg=--network-disable=proxy)
     build_image
     mkdir release
     ln -s "${RELEASE_BIN:-absent}" release/fairlead
@@ -64,14 +79,15 @@ start_cluster() {
         path=$PATH
         ! is_old "$machine" || path=$PWD/release:$PATH
         if ((machine == 1)); then
-            PATH=$path start_node 1 'fairlead server' "$POOL"
+            PATH=$path start_node 1 'fairlead server' "$POOL" "${flags[@]}"
         else
-            PATH=$path start_node "$machine" "fairlead agent --server https://10.0.0.1:6443 --token $(on 1 "$(manual cluster/setup.md agent-token)")"
+            PATH=$path start_node "$machine" "fairlead agent --server https://10.0.0.1:6443 --token $(on 1 "$(manual cluster/setup.md agent-token)")" "${flags[@]}"
         fi
         logs "$machine" ' is ready'
     done
     # shellcheck disable=SC2034 # machines.sh reads it.
     profile[1]=$(manual cluster/setup.md KUBECONFIG= | grep ^export)
+    [ -z "$kube_proxy_mode" ] || start_kube_proxies
     objects >objects.yaml
     eventually on 1 'kubectl apply -f objects.yaml'
     eventually is_whole
@@ -119,8 +135,9 @@ cut_off() {
     sleep 4
     after=$(holders 1)
     [[ $after != *+* && $after != *none* ]] || fail "5 s after the cut, the addresses are held by $after"
-    for client in "${clients[@]}"; do wait "$client" || fail "$(tail -n 20 ./*.held)"; done
-    echo "    intact: $(tail -qn 1 ./*.held | paste -sd,)"
+    for client in "${clients[@]}"; do wait "$client" || [ -n "$kube_proxy_mode" ] || fail "$(tail -n 20 ./*.held)"; done
+    echo "    intact: $(grep -hx '[0-9]* of [0-9]*' ./*.held | paste -sd,)"
+    grep -vx 'ready\|[0-9]* of [0-9]*' ./*.held || true
     eventually is_whole
     eventually are_held_by "${first_holders[*]}"
 }

@@ -3,7 +3,7 @@
 #
 #     FAIRLEAD_BIN=PROGRAM run.sh [PART...]         FAIRLEAD_PACKAGE=FILE.deb run.sh [PART...]
 #
-# The parts are the scripts in parts/; all but `kubelet`, `fixture`, `mixed`, `s3`, `helm` and `saturation` run by default. FAIRLEAD_KEEP=1 keeps their files and logs.
+# The parts are the scripts in parts/; all but `kubelet`, `fixture`, `mixed`, `s3`, `helm`, `saturation` and `cuts-kube-proxy` run by default. FAIRLEAD_KEEP=1 keeps their files and logs.
 # The parts `upgrade`, `rolling`, `cuts-mixed` and `mixed` start from the program in RELEASE_BIN, and `monitoring` installs MONITORING_MANIFEST if that is set.
 # The part `logs` ships LOG_LINES lines to the OpenSearch that is installed in OPENSEARCH, or else to a mock.
 # The part `helm` installs the chart with the image archive in ETCD_IMAGE.
@@ -34,6 +34,7 @@ if [[ " $* " == *' monitoring '* ]]; then
     grep -qaF discovery/kubernetes "$(command -v prometheus)" || cannot_run "this prometheus lacks Kubernetes discovery, as Debian's does"
 fi
 [[ ! " $* " =~ \ (listwatch|swap)\  ]] || command -v kubelet >/dev/null || cannot_run "FAIRLEAD_KUBERNETES_BIN lacks Kubernetes' programs"
+[[ " $* " != *' cuts-kube-proxy '* ]] || type kube-proxy iptables &>/dev/null || cannot_run 'there is no kube-proxy or no iptables'
 [[ ! " $* " =~ \ (logs|swap)\  ]] || command -v containerd >/dev/null || cannot_run 'there is no containerd'
 [[ ! " $* " =~ \ (archive|s3)\  ]] || command -v zstd >/dev/null || cannot_run 'there is no zstd'
 [[ " $* " != *' node '* ]] || type dig dnsmasq &>/dev/null || cannot_run 'there is no dig or no dnsmasq'
