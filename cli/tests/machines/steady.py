@@ -59,6 +59,7 @@ def send(texts):
 
 def check(begin, end, bound, pattern, files):
     problems, counts, failures = [], collections.Counter(), collections.defaultdict(list)
+    causes = collections.defaultdict(collections.Counter)
     for line in (line for file in files for line in open(file) if line.endswith("\n")):
         sent, name, result = line.split()[:3]
         if result in ("wrong", "unprotected"):
@@ -67,10 +68,12 @@ def check(begin, end, bound, pattern, files):
             counts[name] += 1
             if result == "failed":
                 failures[name].append(float(sent) - begin)
+                causes[name][" ".join(line.split()[3:])] += 1
                 if float(sent) - begin >= bound:
                     problems.append(line.strip())
     for name, times in sorted(failures.items()):
         print(f"    {name}: {len(times)} of {counts[name]} failed, from {min(times):.1f} s to {max(times):.1f} s")
+        print(f"        by status and cause: {dict(causes[name])}")
     if not counts or min(counts.values()) < end - begin:
         problems.append(f"too few requests were sent: {dict(counts)}")
     sys.exit("\n".join(problems[:20]) or 0)
