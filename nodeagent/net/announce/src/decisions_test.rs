@@ -163,7 +163,7 @@ impl World {
             return Vec::from_iter((holds && !was_held).then(|| frame(Message::Announcement, ORIGINAL)));
         }
         let view = node.cache.map(|cache| {
-            let open = |version| (ADDRESS, Open { version, rank: Some((rank(cache), !(rank(cache) as u64))) });
+            let open = |version| (ADDRESS, Open { version, rank: Some((rank(cache), !(rank(cache) as u64 + 1))) });
             View {
                 cluster: cache.cluster,
                 nodes: cache.nodes,

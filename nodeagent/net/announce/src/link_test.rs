@@ -83,7 +83,10 @@ impl Link {
         let node = &mut self.nodes[at];
         let open = |index: usize| {
             let rank = (at + count - index % count) % count;
-            (address(index), Open { version: 1, rank: Some((if node.is_alone { 0 } else { rank }, !(rank as u64))) })
+            (
+                address(index),
+                Open { version: 1, rank: Some((if node.is_alone { 0 } else { rank }, !(rank as u64 + 1))) },
+            )
         };
         let open = BTreeMap::from_iter((0..ADDRESSES).map(open));
         let view =

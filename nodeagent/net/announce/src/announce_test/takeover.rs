@@ -10,6 +10,7 @@ use fairlead_typed::core_v1::{Node, Service};
 use fairlead_typed::discovery_v1::EndpointSlice;
 
 use super::{Lab, MOMENT, WEB, expect_frames, node};
+use crate::TABLE;
 use crate::election::{Extension, Frame, Message};
 
 #[tokio::test]
@@ -104,6 +105,7 @@ async fn a_holder_with_two_interfaces_is_replaced_without_an_apiserver() {
     lab.nodes[0].namespace.shell("ip link set wlan0 up");
     lab.assign("web", WEB);
     lab.expect_owner(0).await;
+    eventually("the other watches", async || lab.nodes[1].namespace.shell("nft list tables").contains(TABLE)).await;
     let names_alias = |frame: &Frame| frame.extension.aliases != Extension::default().aliases;
     expect_frames("the holder names its second interface", &lab.listen(), 1, names_alias).await;
     lab.nodes[0].stop();
