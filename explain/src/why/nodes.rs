@@ -13,7 +13,7 @@ use crate::text::shell_word;
 const SERVER: &str = "fairlead.io/server";
 const STORE_ROLE: &str = "node-role.kubernetes.io/etcd";
 /// This cluster's API cannot show it, because such an agent reports to the other store.
-const FORMER_SERVER: &str = "If its agent runs, it may report to a former server, such as one from before a restore: \
+const FORMER_SERVER: &str = "If its agent runs, it may report to a former server, such as one that was replaced: \
     switch that off, and restart the agent with a current --server";
 
 pub(super) fn node(cx: &Context, node: &Node) -> Option<Report> {
