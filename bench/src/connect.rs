@@ -14,8 +14,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 /// The same limit for a request that reads or rewrites a whole store.
 const LONG_ANSWER_WITHIN: Duration = Duration::from_secs(900);
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
-/// A reply of 10,000 keys of 1 KiB has 11 MB.
-const REPLY_BYTES_MAX: usize = 64 << 20;
+/// A reply of 10,000 pods has about 60 MB.
+const REPLY_BYTES_MAX: usize = 256 << 20;
 
 /// So many channels, spread over the endpoints in turn; never more than [`CONNECTIONS_MAX`].
 pub(crate) async fn channels(endpoints: &[String], clients: usize) -> Result<Vec<Channel>, Error> {

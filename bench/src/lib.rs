@@ -20,7 +20,11 @@ pub mod command;
 mod connect;
 mod error;
 pub mod kube;
+#[doc(hidden)]
+pub mod large;
 pub mod latency;
+mod pages;
+mod pods;
 pub mod ratio;
 pub mod report;
 pub mod run;

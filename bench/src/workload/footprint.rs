@@ -140,7 +140,7 @@ pub(super) async fn settle(running: &Running) -> Result<u64, Error> {
 }
 
 /// What the files below a folder take on disk.
-fn disk_bytes(folder: &Path) -> io::Result<u64> {
+pub(super) fn disk_bytes(folder: &Path) -> io::Result<u64> {
     /// Of `st_blocks`, whatever the file system's own.
     const BLOCK: u64 = 512;
     let mut sum = 0;

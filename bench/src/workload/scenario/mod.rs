@@ -15,8 +15,10 @@ mod expiry;
 mod mass;
 mod pods;
 mod queue;
+mod reclaim;
 mod relay;
 mod stored;
+mod stored_pods;
 mod updated;
 mod upkeep;
 mod usage;
@@ -69,6 +71,7 @@ pub(crate) enum Scenario {
     Updated,
     Big,
     Cost,
+    StoredPods,
     Mass(Removal),
 }
 
@@ -99,7 +102,7 @@ impl Scenario {
         };
         match self {
             Scenario::Upkeep => config.args.push(upkeep::SNAPSHOT_COUNT.to_owned()),
-            Scenario::Big => config.args = vec![big::QUOTA.to_owned()],
+            Scenario::Big | Scenario::StoredPods => config.args = vec![big::QUOTA.to_owned()],
             _ => {}
         }
         let (cluster, relays) = match self {
@@ -128,6 +131,7 @@ impl Scenario {
             Scenario::Updated => updated::run(&running, steps).await,
             Scenario::Big => big::run(&running, steps).await,
             Scenario::Cost => cost::run(&running, steps).await,
+            Scenario::StoredPods => stored_pods::run(&running, steps).await,
             Scenario::Mass(removal) => mass::run(&mut running, steps, removal, candidate.is_ours()).await,
             Scenario::ArchivePuts | Scenario::ArchiveRestore => unreachable!("they start their own members"),
         };

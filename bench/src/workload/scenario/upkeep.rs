@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use fairlead_chaos_tests::cluster::process::Member;
 use fairlead_proto::etcd::etcdserverpb as pb;
 use pb::downgrade_request::DowngradeAction;
@@ -13,13 +12,13 @@ use super::bystander::with_delay;
 use super::calls::{Maintenance, compact, hash_kv, maintenance, patient_client, revision, status};
 use super::usage::{Cpu, settle};
 use super::{Kv, Step, Steps, bulk, client, expect_keys, median_time, put, scattered_key, time, whole};
-use crate::Error;
 use crate::closed_loop::{Client, Done, ONE, drive_all};
 use crate::connect::{channel, kv, kvs};
 use crate::sample::{Figure, Sample};
 use crate::target::Running;
 use crate::values::{Random, fresh_value};
 use crate::workload::fill::{TXN_PUTS, key};
+use crate::{Error, pages};
 
 /// Our default. With etcd 3.5's, ten times as much, only the full size would make it send a snapshot.
 pub(super) const SNAPSHOT_COUNT: &str = "--snapshot-count=10000";
@@ -31,7 +30,6 @@ const SET: &str = "missed";
 const PUTS: u64 = 100_000;
 const PUT_BYTES: usize = 3_000;
 const WRITERS: u64 = 64;
-const PAGE: i64 = 10_000;
 /// The idle members are measured for this many times `--seconds`.
 const IDLE_LENGTHS: u32 = 4;
 const STOP_WITHIN: Duration = Duration::from_secs(30);
@@ -199,18 +197,9 @@ fn previous_minor(version: &str) -> Result<String, Error> {
 
 /// Reads all keys in pages at one revision, as a starting apiserver does.
 async fn list(mut kv: Kv, keys: u64) -> Result<Sample, Error> {
-    let (mut request, mut listed, begun) = (pb::RangeRequest { limit: PAGE, ..whole(SET) }, 0, Instant::now());
-    loop {
-        let page = kv.range(request.clone()).await.map_err(Error::request("list"))?.into_inner();
-        listed += page.kvs.len() as i64;
-        let Some(last) = page.kvs.last().filter(|_| page.more) else {
-            return expect_keys(listed, keys).map(|()| time(begun.elapsed())).map_err(Error::request("list"));
-        };
-        request.key = Bytes::from([&last.key[..], &[0]].concat());
-        if request.revision == 0 {
-            request.revision = page.header.map_or(0, |header| header.revision);
-        }
-    }
+    let begun = Instant::now();
+    let listed = pages::list(&mut kv, whole(SET), |_| {}).await?;
+    expect_keys(listed, keys).map(|()| time(begun.elapsed())).map_err(Error::request("list"))
 }
 
 async fn snapshot(mut client: Maintenance, payload: u64) -> Result<Sample, Error> {
