@@ -183,6 +183,17 @@ def upkeep(it):
         ("cost-revoke-restart", f"revoking a lease of {n(80_000)} keys after a restart"),
     ]:
         it.compare("upkeep", workload, "cpu", f"CPU time for {label}", millis)
+    pods = scaled(it, "stored-pods")(100_000)
+    for workload, name, label, show in [
+        ("stored-pods-disk", "disk", f"the state on disk after a compaction, per live byte of {pods} pods", number),
+        ("stored-pods-compact-live", "p50", f"compact {pods} live pods, until the disk is free", millis),
+        ("stored-pods-compact-load", "p50", f"compact {pods} versions of pods under updates, until the disk is free", millis),
+        ("stored-pods-list", "p50", f"list {pods} pods in pages of 10,000", millis),
+        ("stored-pods-get", "rate", "64 clients get random pods", RATE),
+    ]:
+        it.compare("stored-pods", workload, name, label, show)
+    label = "the update rate during a compaction of pods, divided by the rate before"
+    it.compare("stored-pods", "stored-pods-rate-ratio", "rate", label, number, has_ratio=False)
     return "{etcd}"
 
 

@@ -46,6 +46,7 @@ TABLE = [
     ("footprint", 5, f"{STORES} --only footprint,written,restart-one", "--repetitions 1 --scale 0.5", TINY),
     ("upkeep", 4.5, f"{STORES} --only upkeep,cost", "--repetitions 1 --seconds 3 --scale 1", TINY),
     ("bulk", 3.5, f"{STORES} --only updated,big,mass", "--repetitions 1 --seconds 3 --scale 0.25", TINY),
+    ("stored-pods", 1.4, f"{STORES} --only stored-pods", "--repetitions 1 --seconds 2 --scale 0.25", TINY),
     ("aged", 4.5, f"{STORES} --only aged,delay,queue,expiry,cold", "--repetitions 1 --seconds 3 --scale 0.5", TINY),
     ("pods-mix", 2.5, f"{STORES} --only pods-mix", "--repetitions 1 --seconds 1 --scale 1", "--repetitions 1 --seconds 0.1 --scale 0.01"),
     ("archive", 1, "--target fairlead --only archive-put,archive-restore-small", "--repetitions 1 --seconds 3 --scale 1", TINY),
