@@ -198,9 +198,10 @@ bench-store: ## the store's benchmark beside the etcd on PATH; builds no Kuberne
 	$(call release,--config profile.release.lto=false --locked --package fairlead-bench --no-default-features --bin store-bench)
 	FAIRLEAD_BIN="$(CURDIR)/bin/etcd" exec "$(CARGO_TARGET_DIR)/release/store-bench" $(ARGS)
 
-large: ## three members with 9 GB each under faults, and one with 24 GB in 2 GiB of memory, as root; ARGS="--only one --size 5", FAIRLEAD_BIN=FILE skips the build
+large: ## three members with 30 GB of pods each under faults, and one with 100 GB in 2 GiB of memory, as root; ARGS="--only one --size 5", FAIRLEAD_BIN=FILE and BENCH_BIN=FILE skip the builds
 	@[ -n "$${FAIRLEAD_BIN:-}" ] || $(MAKE) --no-print-directory store
-	scripts/large.py --binary "$${FAIRLEAD_BIN:-bin/etcd}" $(ARGS)
+	@[ -n "$${BENCH_BIN:-}" ] || $(MAKE) --no-print-directory bench-store ARGS=--list >/dev/null
+	scripts/large.py --binary "$${FAIRLEAD_BIN:-bin/etcd}" --bench "$${BENCH_BIN:-$(CARGO_TARGET_DIR)/release/store-bench}" $(ARGS)
 
 build: ## bin/fairlead, and bin/etcd, a link to it (release profile); PORTABLE=yes links it for glibc 2.34
 	@$(call prepare,build,release,80)

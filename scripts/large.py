@@ -1,22 +1,23 @@
 #!/usr/bin/env python3
-"""Tests the store at a large size, and before that at a tenth of it.
+"""Tests the store with a large size of distinct pods, and before that with a tenth of it. Each pod is written once, and then a
+tenth of them is updated. `store-bench pods` does the writing and reading.
 
 three: under `chaos run --endpoints`, a follower loses its disk. A backup is saved, restored and compared, the follower is
        replaced, and the leader is killed. In this order the disk holds the fewest copies at a time.
-one:   a member is filled, killed and read in a cgroup that limits its memory, page cache included. Needs root.
+one:   a member is filled, killed, listed, compacted, backed up and restored in a cgroup that limits its memory, page cache
+       included. At a tenth of the size it has a tenth of the page cache. Needs root.
 
-Fails if data differs, the chaos run does not pass, a heap reaches 512 MB, a restart takes 3 s, or a step takes over 12 times
-its time at a tenth. Everything runs on loopback, in a directory under TMPDIR that is removed; a failure keeps the logs.
+Fails if the disk is too small, data differs, the chaos run does not pass, a heap reaches 512 MB, a restart takes 5 s, or a step
+takes over 15 times its time at a tenth. Everything runs on loopback, in directories under TMPDIR that are removed. A failure keeps
+the logs. If a step of `one` fails or is interrupted, its data is kept too, and the same command resumes at that step.
 """
 
 import argparse
 import contextlib
-import hashlib
+import fcntl
 import http.client
-import itertools
 import json
 import os
-import random
 import shutil
 import signal
 import subprocess
@@ -30,20 +31,16 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 from back import require
 from move import CLIENT_PORT, ERRORS, PEER_PORT, Failure, encode, request, say, wait_for
-from unary_grpc import Connection, field
 
 MB, GB, MIB = 10**6, 10**9, 1 << 20
-HEAP_MAX, RESTART_SECONDS_MAX, GROWTH_MAX = 512 * MB, 3, 12
-STEP_SECONDS_MAX = 3600
+HEAP_MAX, RESTART_SECONDS_MAX, GROWTH_MAX = 512 * MB, 5, 15
+STEP_SECONDS_MAX = 4 * 3600
 # For each half: the size to test, the copies of it that the disk holds at most, and the members whose Raft logs need space.
-HALVES = {"three": (9 * GB, 4.1, 3), "one": (24 * GB, 1.2, 1)}
+# A member's state takes at most 0.15 copies, and twice that in a compaction or a restore. A backup takes as much as the state.
+HALVES = {"three": (30 * GB, 1.0, 3), "one": (100 * GB, 0.5, 1)}
 LOG_BYTES = 200 * MB
 # A run stops when less than this is free.
 FREE_MIN = 1 * GB
-VALUE_BYTES, POOL_VALUES = 4000, 25_013
-TXN_PUTS, WRITERS, READS = 100, 3, 2000
-# The fill saturates the machine, so that a request can time out.
-FILL_FAILURES_MAX = 10
 SAMPLE_SECONDS = 0.05
 # A fault of the chaos run only names its member in a file, and lasts until this script has removed that file.
 FAULT = """\
@@ -51,59 +48,8 @@ FAULT = """\
   target: {target}
   start: echo "$CHAOS_NAME" >member; mv member {name}.fault; while [ -e {name}.fault ]; do sleep 0.1; done
   for: 1s
-  timeout: 1h
+  timeout: 12h
 """
-
-
-class Data:
-    """Keys in random order, with random values that repeat only after 100 MB."""
-
-    pool = None
-
-    def __init__(self, size):
-        self.keys = max(size // VALUE_BYTES // TXN_PUTS, 1) * TXN_PUTS
-        Data.pool = Data.pool or os.urandom(VALUE_BYTES * POOL_VALUES)
-
-    def key(self, number):
-        return b"/large/" + hashlib.blake2b(b"%d" % number, digest_size=8).hexdigest().encode()
-
-    def value(self, number):
-        start = number % POOL_VALUES * VALUE_BYTES
-        return self.pool[start : start + VALUE_BYTES]
-
-    def fill(self, member):
-        firsts, failures = itertools.count(0, TXN_PUTS), itertools.count(1)
-        # An element of TxnRequest.success with a put. All keys and values have the same lengths, so the bytes around them are fixed.
-        key, value = self.key(0), self.value(0)
-        before_key, before_value = field(2, field(2, field(1, key) + field(2, value)))[: -len(value)].split(key)
-        # After freeing a block this large, glibc keeps the requests' buffers, and page faults no longer take half of the client's time.
-        bytearray(16 * MIB)
-
-        def write(_):
-            with contextlib.closing(Connection(member.host, CLIENT_PORT, STEP_SECONDS_MAX)) as connection:
-                while (first := next(firsts)) < self.keys:
-                    puts = [(before_key, self.key(number), before_value, self.value(number)) for number in range(first, first + TXN_PUTS)]
-                    while not connection.call("/etcdserverpb.KV/Txn", b"".join(itertools.chain(*puts))):
-                        say("  a transaction of the fill has failed, and is repeated")
-                        require(next(failures) < FILL_FAILURES_MAX, f"{FILL_FAILURES_MAX} transactions of the fill have failed")
-                        time.sleep(1)
-
-        writers = ThreadPoolExecutor(WRITERS)
-        try:
-            list(writers.map(write, range(WRITERS)))
-        finally:
-            firsts = itertools.repeat(self.keys)
-            writers.shutdown(wait=False)
-
-    def check(self, member):
-        """Counts the keys, and compares a sample of the values."""
-        everything = {"key": encode("/large/"), "range_end": encode("/large0"), "count_only": True}
-        count = int(member.call("kv/range", everything).get("count", 0))
-        require(count == self.keys, f"{member.name} has {count} keys instead of {self.keys}")
-        with contextlib.closing(member.connect()) as connection:
-            for number in random.choices(range(self.keys), k=READS):
-                found = json.loads(request(connection, "/v3/kv/range", {"key": encode(self.key(number))})).get("kvs", [])
-                require([it["value"] for it in found] == [encode(self.value(number))], f"{member.name} has lost the value of key {number}")
 
 
 class Cgroup(contextlib.AbstractContextManager):
@@ -123,6 +69,14 @@ class Cgroup(contextlib.AbstractContextManager):
         (self.path / ("memory.max" if self.is_v2 else "memory.limit_in_bytes")).write_text(str(size))
         with contextlib.suppress(FileNotFoundError, PermissionError):
             (self.path / ("memory.swap.max" if self.is_v2 else "memory.swappiness")).write_text("0")
+
+    def limit_cache(self, size, share):
+        """Limits the page cache to a share of what `size` leaves beside the heap. Call it again whenever the heap may have changed."""
+        heap = min(self.field("memory.stat", "anon" if self.is_v2 else "rss"), size)
+        # A heap that outgrows this limit waits for the next call, instead of being killed.
+        if not self.is_v2:
+            (self.path / "memory.oom_control").write_text("1")
+        (self.path / ("memory.high" if self.is_v2 else "memory.limit_in_bytes")).write_text(str(heap + int((size - heap) * share)))
 
     def field(self, file, name):
         return int(dict(line.split() for line in (self.path / file).read_text().splitlines())[name])
@@ -144,7 +98,7 @@ class Cgroup(contextlib.AbstractContextManager):
 
 class Member:
     def __init__(self, run, number):
-        self.run, self.name, self.host = run, f"m{number}", f"127.76.{os.getpid() % 256}.{number}"
+        self.run, self.name, self.host = run, f"m{number}", f"127.76.{run.subnet}.{number}"
         self.url, self.peer = f"http://{self.host}:{CLIENT_PORT}", f"http://{self.host}:{PEER_PORT}"
         self.data, self.process = run.data_directory / self.name, None
 
@@ -190,28 +144,50 @@ class Member:
     def hash(self, revision):
         return self.call("maintenance/hashkv", {"revision": revision})["hash"]
 
+    def new_revision(self):
+        """Returns a revision that is not compacted yet."""
+        return int(self.call("kv/put", {"key": encode("/revision")})["header"]["revision"])
+
     def compact(self):
-        self.call("kv/compaction", {"revision": self.revision(), "physical": True})
+        self.call("kv/compaction", {"revision": self.new_revision(), "physical": True})
 
 
 class Run(contextlib.ExitStack):
-    """One half at one size. Its processes and data end with the `with` block."""
+    """One half at one size. Its processes end with the `with` block, and so does its data, unless it can be resumed."""
 
-    def __init__(self, settings, directory, size):
+    def __init__(self, settings, directory, size, share):
         super().__init__()
-        self.settings, self.directory, self.size, self.data = settings, directory, size, Data(size)
-        self.data_directory, self.wrapper = directory / "data", []
+        self.settings, self.directory, self.size, self.share = settings, directory, size, share
+        self.data_directory, self.wrapper, self.cgroup = directory / "data", [], None
+        self.progress = directory / "progress.json"
+        saved = json.loads(self.progress.read_text()) if self.progress.exists() else {}
         # The seconds and the peak heap of each step, by its name.
-        self.steps, self.processes, self.heap = {}, [], 0
-        self.free_before = self.free_least = shutil.disk_usage(directory.parent).free
+        self.steps, self.processes, self.heap = saved.get("steps", {}), [], 0
+        self.subnet, self.facts = saved.get("subnet", os.getpid() % 256), saved.get("facts", {})
+        self.free_least = shutil.disk_usage(directory.parent).free
+        self.free_before = self.free_least + disk_bytes(directory)
 
     def __enter__(self):
-        self.data_directory.mkdir(parents=True)
-        self.callback(shutil.rmtree, self.data_directory)
+        if not self.progress.exists():
+            remove(self.directory)
+        self.data_directory.mkdir(parents=True, exist_ok=True)
+        self.push(self.remove_data)
         stopped = threading.Event()
         self.callback(stopped.set)
         threading.Thread(target=self.sample, args=[stopped], daemon=True).start()
         return self
+
+    def remove_data(self, failure, *_):
+        if failure and self.progress.exists():
+            say(f"{self.directory} is kept: the same command resumes from it, and --clean removes it")
+        else:
+            remove(self.data_directory)
+
+    def save(self):
+        """Records the finished steps, so that a later run resumes after them."""
+        partial = self.progress.with_suffix(".partial")
+        partial.write_text(json.dumps({"steps": self.steps, "subnet": self.subnet, "facts": self.facts}))
+        partial.replace(self.progress)
 
     def sample(self, stopped):
         while not stopped.wait(SAMPLE_SECONDS):
@@ -219,6 +195,9 @@ class Run(contextlib.ExitStack):
                 with contextlib.suppress(OSError, IndexError):
                     kib = Path(f"/proc/{process.pid}/status").read_text().split("RssAnon:")[1].split()[0]
                     self.heap = max(self.heap, int(kib) * 1024)
+            if self.cgroup and self.share < 1:
+                with contextlib.suppress(OSError):
+                    self.cgroup.limit_cache(self.settings.memory * MIB, self.share)
             self.free_least = min(self.free_least, shutil.disk_usage(self.directory).free)
             if self.free_least < FREE_MIN:
                 say(f"less than {FREE_MIN / GB:g} GB of the disk is free: stopping")
@@ -242,6 +221,21 @@ class Run(contextlib.ExitStack):
     def command(self, name, *arguments):
         self.finish(name, self.spawn(name, *arguments))
 
+    def pods(self, operation, member=None):
+        """Runs `store-bench pods` outside the cgroup, and returns its output."""
+        command = [self.settings.bench, "pods", operation, f"--bytes={self.size}", *([f"--endpoint={member.url}"] if member else [])]
+        return subprocess.check_output(command, stdin=subprocess.DEVNULL, text=True, timeout=STEP_SECONDS_MAX).strip()
+
+    def compute_checksum(self):
+        if "pods" not in self.facts:
+            self.facts["pods"] = self.pods("checksum")
+        say(f"  {self.facts['pods']}")
+
+    def check(self, member):
+        """Lists all pods, and compares their checksum."""
+        found = self.pods("list", member)
+        require(found == self.facts["pods"], f"{member.name} has {found} instead of {self.facts['pods']}")
+
     def evict(self):
         """Takes the data out of the page cache. Otherwise the tenth would be read from memory, and the full size from the disk."""
         for directory, _, names in os.walk(self.data_directory):
@@ -259,7 +253,9 @@ class Run(contextlib.ExitStack):
         time.sleep(2 * SAMPLE_SECONDS)
         self.steps[name], self.heap = (seconds, self.heap), 0
         disk = (self.free_before - self.free_least) / GB
-        say(f"  {name}: {seconds:.2f} s, heap {self.steps[name][1] / MB:.0f} MB; at most {disk:.2f} GB of disk so far")
+        cache = f", page cache {self.cgroup.cache() / MB:.0f} MB" if self.cgroup else ""
+        files = f"files {disk_bytes(self.data_directory) / GB:.2f} GB"
+        say(f"  {name}: {seconds:.2f} s, heap {self.steps[name][1] / MB:.0f} MB{cache}, {files}; at most {disk:.2f} GB of disk so far")
 
     @contextlib.contextmanager
     def fault(self, name, chaos, members):
@@ -272,14 +268,33 @@ class Run(contextlib.ExitStack):
         file.unlink()
 
 
+def remove(path):
+    if path.exists():
+        shutil.rmtree(path)
+
+
+def disk_bytes(directory):
+    total = 0
+    for parent, _, names in os.walk(directory):
+        for name in names:
+            with contextlib.suppress(FileNotFoundError):
+                total += Path(parent, name).stat().st_blocks * 512
+    return total
+
+
 def three(run):
+    run.compute_checksum()
     members, restored = [Member(run, number) for number in (1, 2, 3)], Member(run, 4)
     endpoints = lambda members: "--endpoints=" + ",".join(member.url for member in members)
     for member in members:
         member.start(members)
     leader = wait_for("a leader", lambda: next(filter(Member.is_leader, members), None), 60)
     with run.step("fill"):
-        run.data.fill(leader)
+        run.pods("write", leader)
+        for member in members:
+            member.wait_until_serving()
+    with run.step("update"):
+        run.pods("update", leader)
         for member in members:
             member.wait_until_serving()
     if run.settings.compact:
@@ -291,10 +306,10 @@ def three(run):
 
     with run.fault("lost-disk", chaos, members) as lost:
         lost.destroy()
-        others, backup = [member for member in members if member is not lost], run.data_directory / "backup.db"
+        others, backup = [member for member in members if member is not lost], run.data_directory / "backup.zst"
         revision = others[0].revision()
         with run.step("backup"):
-            run.command("backup", "snapshot", "save", endpoints(others), backup)
+            run.command("backup", "snapshot", "save", "--format=zstd", endpoints(others), backup)
         with run.step("restore"):
             run.command("restore", "snapshot", "restore", backup, *restored.identity([restored]), "--initial-cluster-token=restored")
             backup.unlink()
@@ -303,7 +318,7 @@ def three(run):
         with run.step("compare the restored member"), ThreadPoolExecutor() as threads:
             expected, found = threads.map(lambda member: member.hash(revision), [others[0], restored])
             require(found == expected, f"at revision {revision}, the restored member's HashKV is {found} instead of {expected}")
-            run.data.check(restored)
+            run.check(restored)
         restored.destroy()
         with run.step("replace"):
             flags = [endpoints(others), f"--peer-urls={lost.peer}", "--env-file=member.env"]
@@ -329,39 +344,105 @@ def three(run):
 
 
 def one(run):
-    limit, member = run.settings.memory * MIB, Member(run, 1)
+    limit, member, restored = run.settings.memory * MIB, Member(run, 1), Member(run, 2)
+    backup = run.data_directory / "backup.zst"
     cgroup = run.enter_context(Cgroup())
     cgroup.probe(run.data_directory / "probe")
     cgroup.limit(limit)
-    run.wrapper = cgroup.wrapper
-    member.start([member])
-    member.wait_until_serving()
-    with run.step("fill"):
-        run.data.fill(member)
-    member.kill()
-    with run.step("restart"):
-        member.start([member])
-        member.wait_until_serving()
-    if run.settings.compact:
-        with run.step("compact"):
-            member.compact()
-    with run.step("read"):
-        run.data.check(member)
-    require(str(member.process.pid) in (cgroup.path / "cgroup.procs").read_text().split(), "the member is not in the cgroup")
-    require(cgroup.used() <= limit, f"the cgroup uses {cgroup.used()} bytes, more than its limit")
-    say(f"  the cgroup uses {cgroup.used() // MIB} of {limit // MIB} MiB, {cgroup.cache() // MIB} of them for the page cache")
-    member.kill()
+    run.cgroup, run.wrapper = cgroup, cgroup.wrapper
+    run.compute_checksum()
+
+    def serve(member):
+        if not member.process or member.process.returncode is not None:
+            member.start([member])
+            member.wait_until_serving()
+            require(str(member.process.pid) in (cgroup.path / "cgroup.procs").read_text().split(), "the member is not in the cgroup")
+
+    def prepare_fill():
+        remove(member.data)
+        serve(member)
+
+    def prepare_restart():
+        serve(member)
+        member.kill()
+
+    def prepare_backup():
+        serve(member)
+        for file in run.data_directory.glob(f"*{backup.name}*"):
+            file.unlink()
+
+    def record_hash():
+        run.facts["revision"] = member.new_revision()
+        run.facts["hash"] = member.hash(run.facts["revision"])
+
+    def prepare_restore():
+        """Removes the original member, so that the disk holds one copy less."""
+        if member.process:
+            member.kill()
+        for directory in filter(Path.is_dir, list(run.data_directory.iterdir())):
+            remove(directory)
+
+    def restore():
+        run.command("restore", "snapshot", "restore", backup, *restored.identity([restored]))
+        serve(restored)
+
+    def compare():
+        revision, expected = run.facts["revision"], run.facts["hash"]
+        found = restored.hash(revision)
+        require(found == expected, f"at revision {revision}, the restored member's HashKV is {found} instead of {expected}")
+        run.check(restored)
+
+    # The name of each step, what prepares it whether or not the run is resumed there, and what is timed.
+    for name, prepare, timed in [
+        ("fill", prepare_fill, lambda: run.pods("write", member)),
+        ("update", lambda: serve(member), lambda: run.pods("update", member)),
+        ("restart", prepare_restart, lambda: serve(member)),
+        ("list", lambda: serve(member), lambda: run.check(member)),
+        ("compact", lambda: serve(member), member.compact),
+        ("restart after the compaction", prepare_restart, lambda: serve(member)),
+        ("get", lambda: serve(member), lambda: run.pods("get", member)),
+        ("hash", lambda: serve(member), record_hash),
+        ("backup", prepare_backup, lambda: run.command("backup", "snapshot", "save", "--format=zstd", f"--endpoints={member.url}", backup)),
+        ("restore", prepare_restore, restore),
+        ("compare the restored member", lambda: serve(restored), compare),
+    ]:
+        if name in run.steps:
+            say(f"  {name}: {run.steps[name][0]:.2f} s in an earlier run")
+            continue
+        prepare()
+        with run.step(name):
+            timed()
+        require(cgroup.used() <= limit, f"the cgroup uses {cgroup.used()} bytes, more than its limit")
+        run.save()
 
 
-def choose_size(settings, half):
+def lock_directory(half, stack):
+    """The directory of a half. Its name is fixed, so that a later run finds it."""
+    directory = Path(tempfile.gettempdir(), f"fairlead-large-{half}")
+    directory.mkdir(mode=0o700, exist_ok=True)
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+    stack.callback(os.close, descriptor)
+    require(os.fstat(descriptor).st_uid == os.geteuid(), f"{directory} belongs to another user; set TMPDIR to another directory")
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        raise Failure(f"another run is using {directory}") from None
+    return directory
+
+
+def choose_size(settings, half, directory):
     wanted, copies, members = HALVES[half]
-    free = shutil.disk_usage(tempfile.gettempdir()).free
-    largest = int((free - FREE_MIN - members * LOG_BYTES) / (settings.copies or copies)) // (100 * MB) * (100 * MB)
-    size = round(settings.size * GB) if settings.size else min(wanted, largest)
-    require(0 < size <= largest, f"{half}: the {free / GB:.1f} GB that are free hold a size of at most {max(largest, 0) / GB:g} GB")
-    if not settings.size and size < wanted:
-        say(f"{half}: the disk cannot hold a size of {wanted / GB:g} GB; taking {size / GB:g} GB")
+    size = round(settings.size * GB) if settings.size else wanted
+    needed = size * (settings.copies or copies) + FREE_MIN + members * LOG_BYTES
+    free = shutil.disk_usage(directory).free + disk_bytes(run_directory(settings, directory, size, 1))
+    advice = "set TMPDIR to a larger disk, choose a smaller --size, or remove the data of an earlier run with --clean"
+    require(needed <= free, f"{half}: a size of {size / GB:g} GB needs {needed / GB:.1f} GB of disk, and {free / GB:.1f} GB are free; {advice}")
     return size
+
+
+def run_directory(settings, directory, size, share):
+    """A run resumes only from one with the same size and memory."""
+    return directory / f"{size / GB:g}GB-{settings.memory}MiB-{share:g}"
 
 
 def report(half, small, large):
@@ -373,7 +454,7 @@ def report(half, small, large):
         print(f"| {name} | {seconds:.2f} s | {small_seconds:.2f} s | {seconds / small_seconds:.1f} | {heap / MB:.0f} MB |")
         if max(heap, small_heap) >= HEAP_MAX:
             found.append(f"{half}: {name}: a heap has reached {max(heap, small_heap) / MB:.0f} MB")
-        if name == "restart" and max(seconds, small_seconds) >= RESTART_SECONDS_MAX:
+        if name.startswith("restart") and max(seconds, small_seconds) >= RESTART_SECONDS_MAX:
             found.append(f"{half}: a restart took {max(seconds, small_seconds):.1f} s")
         if seconds > GROWTH_MAX * small_seconds:
             found.append(f"{half}: {name} took {seconds / small_seconds:.1f} times as long as at a tenth")
@@ -390,36 +471,48 @@ def positive(text):
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binary", default="bin/etcd", type=os.path.abspath, help="Fairlead, or the store's own binary (bin/etcd)")
+    parser.add_argument("--bench", default="bin/store-bench", type=os.path.abspath, help="the program store-bench (bin/store-bench)")
     parser.add_argument("--only", choices=HALVES, help="run one half")
-    parser.add_argument("--size", type=positive, help="GB of values in each member (9 for three and 24 for one, or the most that the disk can hold)")
-    parser.add_argument("--copies", type=positive, help="the disk must hold this many times the size (4.1 for three, 1.2 for one)")
+    parser.add_argument("--size", type=positive, help="GB of pods in each member (30 for three, 100 for one)")
+    parser.add_argument("--copies", type=positive, help="the disk must hold this many times the size (1 for three, 0.5 for one)")
     parser.add_argument("--memory", type=int, default=2048, help="MiB of memory for the lone member (%(default)s)")
-    parser.add_argument("--compact", action="store_true", help="add a physical compaction after the fill")
+    parser.add_argument("--compact", action="store_true", help="add a physical compaction to three; one always has it")
+    parser.add_argument("--clean", action="store_true", help="remove the data and logs of earlier runs, and exit")
     return parser.parse_args()
 
 
 def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    settings, found, directory = arguments(), [], None
+    settings, found = arguments(), []
     try:
-        sizes = {half: choose_size(settings, half) for half in ([settings.only] if settings.only else HALVES)}
-        require("one" not in sizes or os.geteuid() == 0, "limiting a member's memory needs root; --only three does not")
-        directory = Path(tempfile.mkdtemp(prefix="large-"))
-        say(f"the logs are in {directory}")
-        for half, size in sizes.items():
-            runs = []
-            for part in size // 10, size:
-                say(f"{half}: {part / GB:g} GB")
-                with Run(settings, directory / f"{half}-{part}", part) as run:
-                    {"three": three, "one": one}[half](run)
-                runs.append(run)
-            found += report(half, *runs)
+        with contextlib.ExitStack() as locks:
+            directories = {half: lock_directory(half, locks) for half in ([settings.only] if settings.only else HALVES)}
+            if settings.clean:
+                for directory in directories.values():
+                    remove(directory)
+                return
+            sizes = {half: choose_size(settings, half, directory) for half, directory in directories.items()}
+            require("one" not in sizes or os.geteuid() == 0, "limiting a member's memory needs root; --only three does not")
+            for half, size in sizes.items():
+                say(f"the logs are in {directories[half]}")
+                runs = []
+                for share in 0.1, 1:
+                    say(f"{half}: {size * share / GB:g} GB")
+                    with Run(settings, run_directory(settings, directories[half], size, share), round(size * share), share) as run:
+                        {"three": three, "one": one}[half](run)
+                    runs.append(run)
+                exceeded = report(half, *runs)
+                found += exceeded
+                for run in runs:
+                    run.progress.unlink(missing_ok=True)
+                    if not exceeded:
+                        remove(run.directory)
+                with contextlib.suppress(OSError):
+                    directories[half].rmdir()
     except (Failure, subprocess.SubprocessError, *ERRORS) as failure:
         found.append(str(failure))
     for problem in found:
         print(f"large: {problem}", file=sys.stderr)
-    if not found:
-        shutil.rmtree(directory)
     sys.exit(1 if found else 0)
 
 
