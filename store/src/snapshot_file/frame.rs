@@ -8,6 +8,7 @@ use std::io::{Read, Write};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
+use super::compressed::Input;
 use super::{DIGEST_BYTES, Error, FRAME_BYTES_MAX, MAGIC, SECTOR_BYTES, VERSION};
 
 /// What a frame is.
@@ -99,7 +100,7 @@ pub(super) struct Frame {
 
 /// Reads frames back, and checks all that [`FrameWriter`] wrote.
 pub(super) struct FrameReader<R> {
-    input: R,
+    input: Input<R>,
     file: String,
     offset: u64,
     digest: Sha256,
@@ -108,6 +109,8 @@ pub(super) struct FrameReader<R> {
 impl<R: Read> FrameReader<R> {
     /// Checks the file's start. `file` is its name in errors.
     pub(super) fn new(file: String, input: R) -> Result<FrameReader<R>, Error> {
+        let input =
+            Input::detect(input).map_err(|source| Error::File { operation: "read", file: file.clone(), source })?;
         let mut reader = FrameReader { input, file, offset: 0, digest: Sha256::new() };
         let mut start = Vec::with_capacity(MAGIC.len() + 4);
         reader.read_up_to(MAGIC.len() + 4, &mut start)?;
@@ -196,10 +199,10 @@ impl<R: Read> FrameReader<R> {
     }
 
     fn read_up_to(&mut self, bytes: usize, out: &mut Vec<u8>) -> Result<usize, Error> {
-        let read = self.input.by_ref().take(bytes as u64).read_to_end(out).map_err(|source| Error::File {
-            operation: "read",
-            file: self.file.clone(),
-            source,
+        let read = self.input.by_ref().take(bytes as u64).read_to_end(out);
+        let read = read.map_err(|source| match self.input.damage(&source) {
+            Some(what) => self.damaged(self.offset, what),
+            None => Error::File { operation: "read", file: self.file.clone(), source },
         })?;
         self.digest.update(&out[..]);
         self.offset += read as u64;

@@ -48,7 +48,8 @@ fn read(file: &[u8]) {
     drop(check.finish());
     assert!(read.is_ok() || contents.is_err(), "the contents of a damaged file are never accepted");
     if let Ok(summary) = read {
-        assert_eq!((summary.records(), summary.file_bytes), (records, file.len() as u64), "a sound file counts right");
+        assert_eq!(summary.records(), records, "a sound file counts right");
+        assert!(summary.file_bytes == file.len() as u64 || file.starts_with(super::ZSTD_MAGIC));
     }
 }
 

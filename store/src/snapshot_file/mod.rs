@@ -13,8 +13,10 @@
 //! state; garbage gives an error that names file and offset, never a panic; families this binary does not know are refused.
 //! Does not: know what records mean (`contents` has `mvcc` check them), or choose when to write one. All calls block.
 //! [`read_header`], [`verify`] and [`load()`] also take what `Maintenance.Snapshot` streams, which is in etcd's form.
+//! Every reader also takes the file inside zstd; its offsets and sizes then count uncompressed bytes.
 //! The size modulo 512 is 32, which `etcdctl snapshot save` demands (etcd: `client/v3/snapshot/v3_snapshot.go`).
 
+mod compressed;
 mod contents;
 mod create;
 mod error;
@@ -26,6 +28,7 @@ mod load;
 mod read;
 mod write;
 
+pub(crate) use compressed::{ZSTD_MAGIC, encoder, has_magic};
 pub use contents::verify_contents;
 #[cfg(any(test, fuzzing))]
 pub(crate) use contents::verify_input;

@@ -8,7 +8,7 @@ use bytes::BufMut;
 use super::frame::{FrameWriter, Kind};
 use super::header::Footer;
 use super::{BLOCK_BYTES_TARGET, Error, FRAME_BYTES_MAX, FamilyCount, Header, Summary};
-use crate::engine::{Direction, Family, Snapshot, schema};
+use crate::engine::{Family, Snapshot, schema};
 
 /// Bytes of a record beside its key and value: the two lengths.
 pub(super) const RECORD_HEAD_BYTES: usize = 4 + 4;
@@ -47,9 +47,7 @@ impl<W: Write> Writer<W> {
         self.hash = crc32c::crc32c_append(self.hash, name);
         let mut count = FamilyCount { family, records: 0, bytes: 0 };
         let mut failed = None;
-        snapshot.scan(family, b"", None, Direction::Ascending, &mut |key, value| match self
-            .record(&mut count, key, value)
-        {
+        snapshot.scan_bulk(family, b"", None, &mut |key, value| match self.record(&mut count, key, value) {
             Ok(()) => ControlFlow::Continue(()),
             Err(error) => {
                 failed = Some(error);
