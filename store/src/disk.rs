@@ -5,6 +5,7 @@
 //! Does not: refuse anything (`rpc::admission` does).
 
 mod ballast;
+mod space;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,6 +16,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+pub use self::space::require_space;
 use crate::simulated;
 
 /// How often the device is asked.
@@ -116,11 +118,15 @@ impl Reserve {
 
     /// Whether each device would still have twice its reserve with `bytes` more on it. Blocks.
     pub(crate) fn can_spare(&self, bytes: u64) -> bool {
-        self.shared.folders.iter().all(|folder| {
-            rustix::fs::statvfs(folder).is_ok_and(|stat| {
-                let reserve = self.shared.bytes.min(stat.f_blocks * stat.f_frsize / RESERVE_DEVICE_PART_MAX);
-                stat.f_bavail * stat.f_frsize >= bytes.saturating_add(2 * reserve)
-            })
+        self.require_spare(bytes, "").is_ok()
+    }
+
+    /// Like [`Reserve::can_spare`], with an error like that of [`require_space`]. The needed size includes the reserve.
+    pub(crate) fn require_spare(&self, bytes: u64, purpose: &str) -> io::Result<()> {
+        self.shared.folders.iter().try_for_each(|folder| {
+            let stat = rustix::fs::statvfs(folder)?;
+            let reserve = self.shared.bytes.min(stat.f_blocks * stat.f_frsize / RESERVE_DEVICE_PART_MAX);
+            space::require_within(stat.f_bavail * stat.f_frsize, bytes.saturating_add(2 * reserve), purpose)
         })
     }
 
@@ -197,6 +203,14 @@ mod tests {
     fn a_real_device_can_be_asked() {
         let (low, _) = Reserve::new(Path::new("/"), 0).check().unwrap();
         assert!(!low);
+    }
+
+    #[test]
+    fn require_spare_names_the_needed_size_with_the_reserve() {
+        let reserve = Reserve::new(&std::env::temp_dir(), 1 << 20);
+        let error = reserve.require_spare(1 << 60, "a copy").unwrap_err().to_string();
+        assert!(error.contains(&format!("a copy: it needs {} MiB", (1_u64 << 40) + 2)), "{error}");
+        assert!(reserve.can_spare(0));
     }
 
     #[test]

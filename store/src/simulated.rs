@@ -57,6 +57,15 @@ pub(crate) fn free_bytes(free: u64) -> u64 {
     if hits(|faults| faults.is_full) { 0 } else { free }
 }
 
+/// Runs `work` while devices report no free space to this thread.
+#[cfg(test)]
+pub(crate) fn with_full_disk<T>(work: impl FnOnce() -> T) -> T {
+    let before = replace_disk_faults(DiskFaults { is_full: true, ..DiskFaults::default() });
+    let result = work();
+    replace_disk_faults(before);
+    result
+}
+
 /// Waits until the engine takes a write.
 pub(crate) async fn write_stall() {
     while DISK_FAULTS.get().engine_writes_left == Some(0) {

@@ -3,16 +3,18 @@
 //! `age -d -i KEY FILE | zstd -d` unpacks a backup without this program.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Seek as _, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use age::{DecryptError, Decryptor, Encryptor, Identity, Recipient, pq, x25519};
+use fairlead_etcdfile::bolt;
 use tempfile::{NamedTempFile, TempPath};
 
 use super::segment::damaged;
+use crate::disk;
+use crate::snapshot_file::{self, ZSTD_MAGIC};
 
-const ZSTD_MAGIC: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
 pub(super) const AGE_MAGIC: &[u8] = b"age-encryption.org/";
 /// The leader compresses every write, so speed counts more than size.
 const LEVEL: i32 = 1;
@@ -176,7 +178,7 @@ pub(super) fn unpack(
 }
 
 /// Unpacks a backup from an archive into a temporary file below what `scratch` returns. Returns `None` for any other file,
-/// also for one that cannot be opened. Errors call the file `name`.
+/// also for one that cannot be opened, and for a compressed snapshot file, which is read in place. Errors call the file `name`.
 ///
 /// # Errors
 /// If `keys` do not open it, it is damaged, or there is no room.
@@ -193,8 +195,33 @@ pub fn unpack_backup(
     if !start.starts_with(ZSTD_MAGIC) && !start.starts_with(AGE_MAGIC) {
         return Ok(None);
     }
-    let (mut output, path) = NamedTempFile::new_in(scratch()?).map_err(io::Error::other)?.into_parts();
-    unpack(name, keys, &mut input, &mut output, u64::MAX).map(|()| Some(path))
+    if snapshot_file::has_magic(&mut input) {
+        return Ok(None);
+    }
+    input.rewind()?;
+    let (file, path) = NamedTempFile::new_in(scratch()?).map_err(io::Error::other)?.into_parts();
+    unpack(name, keys, &mut input, &mut Unpacked { file, is_checked: false }, u64::MAX).map(|()| Some(path))
+}
+
+/// Checks the free space at the first write, which has the database's size.
+struct Unpacked {
+    file: File,
+    is_checked: bool,
+}
+
+impl Write for Unpacked {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if !std::mem::replace(&mut self.is_checked, true)
+            && let Some(size) = bolt::declared_size(bytes)
+        {
+            disk::require_space(&self.file, size, "an uncompressed copy of the database")?;
+        }
+        self.file.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
 }
 
 #[cfg(test)]
@@ -234,6 +261,23 @@ pub(super) mod tests {
                 assert_eq!(error.is_some(), !recipients.is_empty());
                 assert!(error.is_none_or(|it| !is_damage(&it) && it.to_string().contains(cause)), "{cause}");
             }
+        }
+    }
+
+    #[test]
+    fn unpack_backup_checks_the_space_for_the_uncompressed_size() {
+        let (keys, directory) = (new_keys(), tempfile::tempdir().unwrap());
+        let (path, mut database) = (directory.path().join("backup"), tempfile::tempfile().unwrap());
+        let mut writer = bolt::Writer::new(&mut database).unwrap();
+        writer.bucket(b"key", |out| out.put(b"k", &vec![0; 3 << 20])).unwrap();
+        writer.finish().unwrap();
+        for recipients in [&[], keys.recipients()] {
+            database.rewind().unwrap();
+            pack(recipients, &mut database, &mut File::create(&path).unwrap()).unwrap();
+            let unpack = || unpack_backup(&path, "f", &keys, &mut || Ok(directory.path().to_owned()));
+            assert!(unpack().unwrap().is_some());
+            let error = crate::simulated::with_full_disk(unpack).unwrap_err();
+            assert!(!is_damage(&error) && error.to_string().contains("it needs 4 MiB"), "{error}");
         }
     }
 

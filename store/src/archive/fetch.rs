@@ -13,7 +13,7 @@ use super::envelope::{Keys, unpack_backup};
 use super::segment::{Segment, SegmentFile, damaged};
 use crate::migration::{Progress, with_causes};
 use crate::recovery::failed;
-use crate::{backup, snapshot_file};
+use crate::{backup, disk, snapshot_file};
 
 /// Segments are fetched at once up to this number and size.
 const FETCHED_MAX: usize = 32;
@@ -48,6 +48,7 @@ impl Fetcher {
 
     fn download(&self, name: &str, bytes: u64, scratch: &Path) -> io::Result<TempPath> {
         let (mut file, path) = NamedTempFile::new_in(scratch).map_err(failed)?.into_parts();
+        disk::require_space(&file, bytes, "the download of a backup")?;
         let (running, ended) = mpsc::channel::<()>();
         let local: &Path = &path;
         std::thread::scope(|scope| {

@@ -18,7 +18,7 @@ use crate::log::{self, Entry};
 use crate::raft::{Feed, History, Trace};
 use crate::rpc::Context;
 use crate::time::clock::Clock;
-use crate::{member, simulated};
+use crate::{member, migration, simulated};
 
 /// How long a segment waits for proof that it is current, and a member for another's response.
 const RESPONSE_MAX: Duration = Duration::from_secs(1);
@@ -208,9 +208,8 @@ impl Host for Running {
         if self.ctx.alarms.corrupt() {
             return Err(io::Error::other("the CORRUPT alarm is active, and this backup would replace a good one"));
         }
-        if !self.ctx.disk.can_spare(self.ctx.mvcc.sizes().in_use.unsigned_abs()) {
-            return Err(io::Error::other("the data's disk has no room for a copy of the database"));
-        }
+        let bytes = migration::database_bytes(self.ctx.mvcc.sizes().in_use.unsigned_abs());
+        self.ctx.disk.require_spare(bytes, "an uncompressed copy of the database on the data's disk")?;
         let scratch = self.data_dir.join("member/snap");
         std::fs::create_dir_all(&scratch)?;
         let (file, path) = tempfile::Builder::new().prefix(INCOMING_PREFIX).tempfile_in(scratch)?.into_parts();

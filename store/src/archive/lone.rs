@@ -18,7 +18,7 @@ use crate::engine::Engine;
 use crate::migration::{self, Digest, Progress};
 use crate::mvcc::{self, Mvcc};
 use crate::recovery::failed;
-use crate::{backup, raft, restore};
+use crate::{backup, disk, raft, restore};
 
 /// An empty state that is deleted when this is dropped.
 pub(super) struct Scratch {
@@ -53,7 +53,7 @@ pub struct LoneBackup {
 }
 
 impl LoneBackup {
-    /// Verifies the backup at `path`. One of release 0.1.0 is converted, below `scratch`.
+    /// Verifies the backup at `path`. One that is not in etcd's form is converted, below `scratch`.
     ///
     /// # Errors
     /// As [`backup::verify`].
@@ -108,6 +108,7 @@ impl LoneBackup {
         };
         let mut warnings = Vec::new();
         if point == Point::Newest {
+            disk::require_space(file, self.path.metadata()?.len(), "an uncompressed copy of the database")?;
             io::copy(&mut File::open(&self.path)?, file)?;
         } else {
             let state = Scratch::new(scratch)?;

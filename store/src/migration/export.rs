@@ -20,11 +20,11 @@ use super::buckets::{self, ours};
 use super::timeline;
 use crate::alarm::Alarms;
 use crate::apply::{batches, requests};
-use crate::engine::{Direction, Family, Snapshot};
+use crate::engine::{Direction, Family, Snapshot, schema};
 use crate::member::Members;
 use crate::mvcc::{self, Revision};
 use crate::raft::seed;
-use crate::{fence, lease, meta};
+use crate::{disk, fence, lease, meta};
 
 /// Each etcd rejects a storage version above its own, but for 3.4, which takes this one. Later ones upgrade from it.
 const STORAGE_VERSION: &[u8] = b"3.5.0";
@@ -54,8 +54,17 @@ enum Purpose {
     Member,
 }
 
-/// Writes `state` into the empty `file`, and rewinds it.
+/// The most that a database takes for `rows` bytes of the size account, which counts them uncompressed.
+pub(crate) fn database_bytes(rows: u64) -> u64 {
+    // The writer leaves up to an eighth of each leaf unused, and the branches take the rest.
+    rows.saturating_add(rows / 7)
+}
+
+/// Writes `state` into the empty `file`, and rewinds it. Writes nothing if the disk lacks the space.
 pub(crate) fn export(state: &dyn Snapshot, file: &mut File) -> io::Result<()> {
+    let record = state.get(Family::Meta, schema::META_MVCC).map_err(io::Error::other)?;
+    let rows = record.and_then(mvcc::State::decode).map_or(0, |it| it.account.sizes().in_use.unsigned_abs());
+    disk::require_space(file, database_bytes(rows), "an uncompressed copy of the database")?;
     write_backup(state, Purpose::Backup, file)?;
     digest::append(file)?;
     file.rewind()

@@ -39,7 +39,7 @@ use std::io;
 pub use ahead::import_ahead;
 pub(crate) use backend::is_database;
 pub(crate) use directory::import_data_dir;
-pub(crate) use export::{EtcdCluster, StreamedExport, export, export_snap_dir};
+pub(crate) use export::{EtcdCluster, StreamedExport, database_bytes, export, export_snap_dir};
 pub use inspect::DatabaseStatus;
 pub(crate) use inspect::{Digest, inspect, scan_changes};
 pub(crate) use layout::is_original;

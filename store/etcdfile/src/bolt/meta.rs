@@ -39,7 +39,7 @@ impl Meta {
         out.put_u64_le(checksum);
     }
 
-    fn decode(record: &[u8; RECORD_BYTES]) -> Result<Meta, &'static str> {
+    pub(super) fn decode(record: &[u8; RECORD_BYTES]) -> Result<Meta, &'static str> {
         let mut fields = &record[..];
         match fields.get_u32_le() {
             MAGIC => {}

@@ -35,6 +35,13 @@ const BUCKET_ELEMENT: u32 = 1;
 /// The largest page, overflow included, that is read or written. It bounds the memory of both.
 const NODE_BYTES_MAX: u64 = 1 << 30;
 
+/// The size of the database in a file that starts with `front`, by its first page. `None` if that is invalid.
+#[must_use]
+pub fn declared_size(front: &[u8]) -> Option<u64> {
+    let meta = meta::Meta::decode(front.get(PAGE_HEADER_BYTES..)?.first_chunk()?).ok()?;
+    meta.pages.checked_mul(meta.page_bytes.into())
+}
+
 /// Whether a file that starts with `front` has bbolt's magic number in its first page.
 #[must_use]
 pub fn has_magic(front: &[u8]) -> bool {

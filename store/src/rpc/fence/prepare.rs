@@ -78,8 +78,7 @@ fn etcd_settings(ctx: &Context, releases: &str) -> Vec<EtcdSettings> {
     };
     let leases = ctx.leases.ids_by_expiry().len() as u64;
     let rows = u64::try_from(ctx.mvcc.sizes().in_use).unwrap_or(0) + leases * LEASE_BYTES;
-    // The writer leaves up to an eighth of each leaf unused, and the branches take the rest.
-    let database = rows + rows / 7 + OTHER_BUCKETS_BYTES;
+    let database = migration::database_bytes(rows) + OTHER_BUCKETS_BYTES;
     releases.split(',').take(RELEASES_MAX).filter_map(|release| (source.0)(release, database)).collect()
 }
 
