@@ -12,7 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use super::client::Greeted;
-use super::patience::Patience;
+use super::patience::{Patience, state_bytes};
 use super::snapshot::SNAPSHOT_CHUNKS_MAX;
 use crate::engine::Engine;
 use crate::mvcc;
@@ -43,10 +43,11 @@ pub(super) async fn send(
     let ((tell_offer, offered), (tell_held, held)) = (oneshot::channel(), oneshot::channel());
     let offer = FileOffer { vote: wire::encode_vote(vote), applied_min, files: Vec::new() };
     let engine = state.engine();
+    let state_bytes = state_bytes(Arc::clone(&engine)).await;
     // The thread owns the checkpoint, and removes it however this future ends.
     let reader = fairlead_task::spawn_blocking(move || read(&state, offer, &requests, tell_offer, held));
     let installed = match offered.await {
-        Ok(offer) => exchange(client, patience, offer, tell_held, outgoing).await,
+        Ok(offer) => exchange(client, patience, offer, state_bytes, tell_held, outgoing).await,
         Err(_) => Err(Status::aborted("there is no checkpoint")),
     };
     let status = match installed {
@@ -86,6 +87,7 @@ async fn exchange(
     client: &mut StateFilesClient<Greeted>,
     patience: &mut Patience,
     offer: FileOffer,
+    state_bytes: u64,
     tell_held: oneshot::Sender<Vec<HeldFile>>,
     pieces: mpsc::Receiver<TransferRequest>,
 ) -> Result<Vote, Status> {
@@ -106,7 +108,7 @@ async fn exchange(
     };
     let (mut replies, held) = patience.wait(bytes, accepted).await??;
     tell_held.send(held).ok();
-    match patience.upload(pieces, transport, bytes, replies.message()).await?.and_then(|reply| reply.part) {
+    match patience.upload(pieces, transport, state_bytes, replies.message()).await?.and_then(|reply| reply.part) {
         Some(transfer_reply::Part::Vote(vote)) => {
             wire::decode_vote(vote).map_err(|error| Status::internal(error.to_string()))
         }

@@ -4,16 +4,26 @@
 //! grow with the state's size. Each wait that runs out doubles all later ones: a slow member still catches up in the end.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tonic::Status;
+
+use crate::engine::Engine;
+use crate::{mvcc, simulated};
 
 /// The longest time without a piece, on both sides of a transfer.
 pub(crate) const SNAPSHOT_STALL_MAX: Duration = Duration::from_secs(60);
 /// The rate at which a silent receiver is expected to work through the state.
 const BYTES_PER_SECOND_MIN: u64 = 4 << 20;
 const DOUBLINGS_MAX: u32 = 6;
+
+/// The bytes that the receiver of this state works through: its uncompressed rows, or its files if those are larger.
+pub(super) async fn state_bytes(engine: Arc<dyn Engine>) -> u64 {
+    let measure = move || mvcc::bytes_in_use(&*engine).unwrap_or(0).max(engine.disk_bytes());
+    simulated::blocking(measure).await.unwrap_or(0)
+}
 
 /// Lasts through the attempts to send a snapshot to one member.
 #[derive(Default)]
@@ -65,6 +75,21 @@ mod tests {
     use tokio::time::{Instant, sleep};
 
     use super::*;
+
+    #[tokio::test]
+    async fn state_bytes_counts_uncompressed_rows() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = crate::rocks_engine()(directory.path()).unwrap();
+        let (_, mut writer) = mvcc::Mvcc::open(Arc::clone(&engine), mvcc::Config::default()).unwrap();
+        let (key, value) = ("k".into(), vec![7; 4 << 20].into());
+        let put = fairlead_proto::served::etcdserverpb::PutRequest { key, value, ..Default::default() };
+        let mut group = writer.begin();
+        group.put(&put, &|_| true).unwrap().unwrap();
+        group.commit().unwrap();
+        engine.flush().unwrap();
+        assert!(engine.disk_bytes() < 4 << 20);
+        assert!(state_bytes(engine).await > 4 << 20);
+    }
 
     /// Uploads three pieces of a state of `bytes` to a receiver that needs these seconds for each piece and for the install.
     async fn attempt(patience: &mut Patience, bytes: u64, [piece, install]: [u64; 2]) -> Result<u64, u64> {

@@ -21,7 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::client::{Greeted, Peers};
 use super::files;
-use super::patience::{Patience, SNAPSHOT_STALL_MAX};
+use super::patience::{Patience, SNAPSHOT_STALL_MAX, state_bytes};
 use crate::raft::base::types::{TypeConfig, Vote};
 use crate::raft::base::wire;
 use crate::raft::storage::snapshot::Exporter;
@@ -110,7 +110,7 @@ pub(super) async fn send(
 }
 
 async fn send_rows(clients: &mut Clients, vote: Vote, exporter: Exporter) -> Result<Vote, StreamingError<TypeConfig>> {
-    let (bytes, (transport, taken)) = (exporter.state.engine().disk_bytes(), mpsc::channel(1));
+    let (bytes, (transport, taken)) = (state_bytes(exporter.state.engine()).await, mpsc::channel(1));
     let (frames, outgoing) = mpsc::channel(simulated::room(SNAPSHOT_CHUNKS_MAX));
     let writer = fairlead_task::spawn(simulated::blocking(move || write(&exporter, &vote, frames)));
     let reply = clients.patience.upload(outgoing, transport, bytes, clients.rows.install(ReceiverStream::new(taken)));

@@ -16,13 +16,11 @@ use openraft::RaftSnapshotBuilder;
 
 use super::state_dir::{Generation, StateDir};
 use crate::data_dir::INCOMING_PREFIX;
-use crate::engine;
-use crate::meta;
 use crate::metrics::{Disk, Metrics};
 use crate::raft::base::types::{SnapshotMeta, TypeConfig, log_id, term_of};
 use crate::raft::base::wire;
-use crate::simulated;
 use crate::snapshot_file::{self, AppliedId, Header};
+use crate::{disk, engine, meta, simulated};
 
 type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotData>;
 
@@ -64,7 +62,7 @@ impl Exporter {
         self.write(&*self.state.engine().snapshot(), out)
     }
 
-    fn write(&self, snapshot: &dyn engine::Snapshot, out: &mut impl Write) -> io::Result<()> {
+    pub(crate) fn write(&self, snapshot: &dyn engine::Snapshot, out: &mut impl Write) -> io::Result<()> {
         let applied = meta::applied(snapshot).map_err(io::Error::other)?;
         let membership = meta::membership(snapshot).map_err(io::Error::other)?.unwrap_or_default();
         let header = Header {
@@ -141,9 +139,10 @@ async fn flush(state: &StateDir) -> io::Result<()> {
     }
 }
 
-/// A snapshot being received: a file beside the state, until it is whole.
+/// A snapshot being received: a compressed file beside the state, until it is whole.
 pub(crate) struct Staging {
-    file: File,
+    /// `None` during a write, and after one that has failed.
+    file: Option<zstd::Encoder<'static, File>>,
     path: tempfile::TempPath,
 }
 
@@ -152,19 +151,30 @@ impl Staging {
     pub(crate) fn create(folder: &std::path::Path) -> io::Result<Self> {
         std::fs::create_dir_all(folder)?;
         let (file, path) = tempfile::Builder::new().prefix(INCOMING_PREFIX).tempfile_in(folder)?.into_parts();
-        Ok(Self { file, path })
+        Ok(Self { file: Some(snapshot_file::encoder(file)?), path })
     }
 
-    /// Appends a piece.
+    fn take_file(&mut self) -> io::Result<zstd::Encoder<'static, File>> {
+        self.file.take().ok_or_else(|| io::Error::other("an earlier write of the snapshot has failed"))
+    }
+
+    /// Appends a piece. Fails once the disk has less free space than the file takes, because the state will not be smaller.
     pub(crate) async fn write(&mut self, piece: Bytes) -> io::Result<()> {
-        let mut file = self.file.try_clone()?;
-        simulated::blocking(move || file.write_all(&piece)).await.map_err(io::Error::other)?
+        let mut file = self.take_file()?;
+        let written = simulated::blocking(move || {
+            file.write_all(&piece)?;
+            let bytes = file.get_ref().metadata()?.len();
+            disk::require_space(file.get_ref(), bytes, "the part of the snapshot that has arrived").map(|()| file)
+        });
+        self.file = Some(written.await.map_err(io::Error::other)??);
+        Ok(())
     }
 
     /// Verifies the file and the state in it, then fills a generation of `state` from it.
-    pub(crate) async fn fill(self, state: Arc<StateDir>) -> io::Result<(SnapshotMeta, Generation)> {
-        let path = self.path;
+    pub(crate) async fn fill(mut self, state: Arc<StateDir>) -> io::Result<(SnapshotMeta, Generation)> {
+        let (file, path) = (self.take_file()?, self.path);
         let filled = simulated::blocking(move || {
+            file.finish()?;
             snapshot_file::verify_contents(&path).map_err(|error| match &error {
                 snapshot_file::Error::File { source, .. } => {
                     io::Error::new(source.kind(), format!("{error}: {source}"))
