@@ -3,7 +3,8 @@
 //! What concerns one member ([`Client::status`], [`Client::hash_kv`], [`Client::snapshot`]) is answered by whichever
 //! member's turn it is: narrow the client down with [`Client::only`] first.
 
-use tonic::Streaming;
+use tonic::metadata::MetadataValue;
+use tonic::{Request, Status, Streaming};
 
 use fairlead_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
 use fairlead_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -11,6 +12,9 @@ use fairlead_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use super::error::{Effect, Error};
 use super::pb::alarm_request::AlarmAction;
 use super::{Channel, Client, pb};
+
+/// The metadata that requests a snapshot's format. A member that supports it repeats it in the response.
+const SNAPSHOT_FORMAT: &str = "fairlead-snapshot-format";
 
 fn stub(channel: Channel) -> MaintenanceClient<Channel> {
     MaintenanceClient::new(channel).max_decoding_message_size(usize::MAX)
@@ -74,6 +78,26 @@ impl Client {
     #[fairlead_task::compiled_once]
     pub async fn snapshot(&self) -> Result<SnapshotStream, Error> {
         let open = |channel, request| async move { stub(channel).snapshot(request).await };
+        Ok(SnapshotStream { parts: self.call(Effect::Read, pb::SnapshotRequest {}, open).await? })
+    }
+
+    /// Like [`Client::snapshot`], as Fairlead's own snapshot file inside zstd. The parts have no `remaining_bytes`.
+    ///
+    /// # Errors
+    /// As for [`Client::range`]. The code is `Unimplemented` if the member lacks this format.
+    #[fairlead_task::compiled_once]
+    pub async fn snapshot_zstd(&self) -> Result<SnapshotStream, Error> {
+        let open = |channel, request| async move {
+            let mut request = Request::new(request);
+            request.metadata_mut().insert(SNAPSHOT_FORMAT, MetadataValue::from_static("zstd"));
+            let response = stub(channel).snapshot(request).await?;
+            if response.metadata().contains_key(SNAPSHOT_FORMAT) {
+                return Ok(response);
+            }
+            Err(Status::unimplemented(
+                "the server cannot send a snapshot in zstd; etcd, proxies and Fairlead up to 0.5.0 send only etcd's format",
+            ))
+        };
         Ok(SnapshotStream { parts: self.call(Effect::Read, pb::SnapshotRequest {}, open).await? })
     }
 }

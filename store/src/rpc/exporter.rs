@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::{Snapshots, StreamBackup};
 use crate::raft::Exporter;
-use crate::{engine, migration};
+use crate::{engine, migration, snapshot_file};
 
 impl Snapshots for Exporter {
     fn create(&self) -> io::Result<File> {
@@ -45,6 +45,19 @@ impl Snapshots for Exporter {
                 Some(snapshot) => stream(&*snapshot),
                 None => stream(&*self.state.engine().snapshot()),
             }
+        })
+    }
+
+    fn begin_compressed_stream(self: Arc<Self>) -> StreamBackup {
+        let shared = self.state.engine().shared_snapshot();
+        Box::new(move |announce, out| {
+            announce(0);
+            let mut out = snapshot_file::encoder(out)?;
+            match shared {
+                Some(snapshot) => self.write(&*snapshot, &mut out)?,
+                None => self.export(&mut out)?,
+            }
+            out.finish().map(drop)
         })
     }
 }

@@ -138,14 +138,19 @@ impl Maintenance for MaintenanceService {
         }))
     }
 
-    async fn snapshot(&self, _: Request<pb::SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
+    async fn snapshot(&self, request: Request<pb::SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
+        let format = snapshot_stream::Format::requested(request.metadata())?;
         let permit = Arc::clone(&self.snapshot_streams).try_acquire_owned().map_err(|_| {
             Status::resource_exhausted(format!(
                 "this member is sending {} snapshots already",
                 snapshot_stream::STREAMS_MAX
             ))
         })?;
-        Ok(Response::new(snapshot_stream::open(&self.ctx, permit).await?.boxed()))
+        let mut response = Response::new(snapshot_stream::open(&self.ctx, permit, format).await?.boxed());
+        if let Some(name) = request.metadata().get(snapshot_stream::FORMAT_KEY) {
+            response.metadata_mut().insert(snapshot_stream::FORMAT_KEY, name.clone());
+        }
+        Ok(response)
     }
 
     async fn move_leader(

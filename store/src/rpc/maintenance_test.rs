@@ -192,6 +192,23 @@ async fn a_snapshot_comes_in_blobs_that_count_down_and_ends_with_its_digest() {
 }
 
 #[tokio::test]
+async fn snapshot_confirms_and_sends_the_requested_format() {
+    let (ctx, _single) = context();
+    let maintenance = MaintenanceService::new(ctx);
+    let request = |format: &str| {
+        let mut request = Request::new(pb::SnapshotRequest {});
+        request.metadata_mut().insert("fairlead-snapshot-format", format.parse().unwrap());
+        request
+    };
+    let response = maintenance.snapshot(request("zstd")).await.unwrap();
+    assert_eq!(response.metadata().get("fairlead-snapshot-format").unwrap(), "zstd");
+    let file: Vec<u8> = response.into_inner().map_ok(|part| part.blob.to_vec()).try_concat().await.unwrap();
+    assert_eq!(zstd::decode_all(&file[..]).unwrap().len(), 100_032);
+    let unknown = maintenance.snapshot(request("lz4")).await;
+    assert_eq!(unknown.err().map(|status| status.code()), Some(Code::InvalidArgument));
+}
+
+#[tokio::test]
 async fn members_are_listed_behind_a_barrier_or_without() {
     let (ctx, single) = context();
     ctx.members.put(pb::Member {

@@ -1,6 +1,7 @@
 //! A backup as a stream of blobs, and its digest as the last one.
 //!
 //! One thread reads the state, and another hashes. A stream that fails has no digest, so it is no backup.
+//! A backup in [`Format::Zstd`] has its digest inside, and no known size: `remaining_bytes` is 0, and the last blob is empty.
 //! Source: etcd `server/etcdserver/api/v3rpc/maintenance.go` (32 KiB blobs, `remaining_bytes` counting down to 0).
 
 use std::fs::File;
@@ -15,9 +16,10 @@ use futures::{Stream, stream};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 use tonic::Status;
+use tonic::metadata::MetadataMap;
 
 use super::Context;
-use crate::simulated;
+use crate::{simulated, snapshot_file};
 
 /// Backups that a member streams at once. Each has a thread, and up to 64 MiB to sort keys.
 pub(super) const STREAMS_MAX: usize = 16;
@@ -39,6 +41,28 @@ const SIMULATED_WRITE_MS_MAX: u64 = 500;
 
 /// Bytes of the digest at the file's end.
 const DIGEST_BYTES: u64 = 32;
+
+/// The metadata that requests a format. The response repeats it, which etcd and releases up to 0.5.0 do not.
+pub(super) const FORMAT_KEY: &str = "fairlead-snapshot-format";
+
+/// The format of a streamed backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Format {
+    /// A bbolt database and its SHA-256.
+    Etcd,
+    /// A [`snapshot_file`] inside zstd.
+    Zstd,
+}
+
+impl Format {
+    pub(super) fn requested(metadata: &MetadataMap) -> Result<Format, Status> {
+        match metadata.get(FORMAT_KEY) {
+            None => Ok(Format::Etcd),
+            Some(name) if name == "zstd" => Ok(Format::Zstd),
+            Some(name) => Err(Status::invalid_argument(format!("unknown snapshot format {name:?}"))),
+        }
+    }
+}
 
 /// Makes snapshot files for clients.
 pub trait Snapshots: Send + Sync + 'static {
@@ -76,6 +100,17 @@ pub trait Snapshots: Send + Sync + 'static {
             announce(bytes);
             file.rewind()?;
             io::copy(&mut file.take(bytes), out).map(drop)
+        })
+    }
+
+    /// Streams the whole file of [`Snapshots::create`] inside zstd. Announces the size 0, because it is unknown.
+    fn begin_compressed_stream(self: Arc<Self>) -> StreamBackup {
+        let create = self.begin();
+        Box::new(move |announce, out| {
+            let (mut file, mut out) = (create()?, snapshot_file::encoder(out)?);
+            announce(0);
+            io::copy(&mut file, &mut out)?;
+            out.finish().map(drop)
         })
     }
 }
@@ -117,9 +152,13 @@ impl Write for Chunks {
 pub(super) async fn open(
     ctx: &Context,
     permit: OwnedSemaphorePermit,
+    format: Format,
 ) -> Result<impl Stream<Item = Result<pb::SnapshotResponse, Status>> + use<>, Status> {
     let begun = Instant::now();
-    let write = ctx.snapshots.clone().begin_stream();
+    let (write, hasher) = match format {
+        Format::Etcd => (ctx.snapshots.clone().begin_stream(), Some(Hasher::default())),
+        Format::Zstd => (ctx.snapshots.clone().begin_compressed_stream(), None),
+    };
     if simulated::here() {
         tokio::time::sleep(Duration::from_millis(simulated::number() % SIMULATED_WRITE_MS_MAX)).await;
     }
@@ -133,10 +172,11 @@ pub(super) async fn open(
     let Ok(bytes) = announced.await else {
         return Err(failed(&written.await.err().unwrap_or_else(|| io::Error::other("it has no size"))));
     };
-    tracing::info!(bytes = bytes + DIGEST_BYTES, "sending a snapshot to a client");
+    let size = (format == Format::Etcd).then_some(bytes + DIGEST_BYTES);
+    tracing::info!(bytes = size, ?format, "sending a snapshot to a client");
     let (to_client, hashed) = mpsc::channel(CHUNKS_MAX);
     let digest = fairlead_task::spawn(async move {
-        let digest = hash(chunks, to_client).await?;
+        let digest = hash(chunks, to_client, hasher).await?;
         written.await.map(|()| digest)
     });
     let sending = Sending { ctx: ctx.clone(), hashed, chunk: Bytes::new(), remaining: bytes, digest, begun };
@@ -149,20 +189,25 @@ pub(super) async fn open(
     }))
 }
 
-/// Passes the chunks on, and returns their digest.
-async fn hash(mut chunks: mpsc::Receiver<Bytes>, to_client: mpsc::Sender<Bytes>) -> io::Result<[u8; 32]> {
-    let mut hasher = Hasher::default();
+/// Passes the chunks on, and returns their digest, which is empty without a `hasher`.
+async fn hash(
+    mut chunks: mpsc::Receiver<Bytes>,
+    to_client: mpsc::Sender<Bytes>,
+    mut hasher: Option<Hasher>,
+) -> io::Result<Bytes> {
     while let Some(chunk) = chunks.recv().await {
         if !matches!(timeout(STALL_MAX, to_client.send(chunk.clone())).await, Ok(Ok(()))) {
             return Err(io::Error::other("the client has stopped reading"));
         }
-        let update = move || {
-            hasher.update(&chunk);
-            hasher
-        };
-        hasher = simulated::blocking(update).await?;
+        if let Some(mut taken) = hasher.take() {
+            let update = move || {
+                taken.update(&chunk);
+                taken
+            };
+            hasher = Some(simulated::blocking(update).await?);
+        }
     }
-    Ok(hasher.finish())
+    Ok(hasher.map_or_else(Bytes::new, |hasher| Bytes::copy_from_slice(&hasher.finish())))
 }
 
 struct Sending {
@@ -172,7 +217,7 @@ struct Sending {
     chunk: Bytes,
     /// Bytes before the digest that are still to be sent.
     remaining: u64,
-    digest: tokio::task::JoinHandle<io::Result<[u8; 32]>>,
+    digest: tokio::task::JoinHandle<io::Result<Bytes>>,
     begun: Instant,
 }
 
@@ -191,7 +236,7 @@ impl Sending {
         let took = self.begun.elapsed();
         self.ctx.metrics.disk.backend_snapshot_duration_seconds.observe(took.as_secs_f64());
         tracing::info!(took_ms = took.as_millis() as u64, "sent the snapshot");
-        Ok(self.response(Bytes::copy_from_slice(&digest)))
+        Ok(self.response(digest))
     }
 
     fn response(&self, blob: Bytes) -> pb::SnapshotResponse {

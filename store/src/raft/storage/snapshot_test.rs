@@ -101,6 +101,7 @@ fn export_is_complete_beside_a_compaction_a_defragmentation_and_an_install() {
         let exporter = Arc::clone(&member.exporter);
         let backup = Arc::clone(&exporter).begin();
         let for_client = Arc::clone(&exporter).begin_backup(None);
+        let compressed = Arc::clone(&exporter).begin_compressed_stream();
         let beside = || {
             member.put(1);
             member.compact();
@@ -109,7 +110,11 @@ fn export_is_complete_beside_a_compaction_a_defragmentation_and_an_install() {
         };
         let mut for_peer = Interrupted { bytes: Vec::new(), beside: Some(beside) };
         exporter.export(&mut for_peer).unwrap();
-        for summary in [verify(Cursor::new(for_peer.bytes)).unwrap(), verify(backup().unwrap()).unwrap()] {
+        let mut streamed = Vec::new();
+        compressed(&mut |_| {}, &mut streamed).unwrap();
+        assert!(streamed.len() < for_peer.bytes.len() / 100);
+        for summary in [verify(Cursor::new(for_peer.bytes)), verify(Cursor::new(streamed)), verify(backup().unwrap())] {
+            let summary = summary.unwrap();
             assert_eq!((summary.header.revision, summary.records_of(Family::History)), (11, 10));
         }
         let mut saved = tempfile::NamedTempFile::new().unwrap();
@@ -164,6 +169,57 @@ async fn received_snapshot_with_missing_history_is_not_installed() {
     staging.write(file.into()).await.unwrap();
     let error = staging.fill(Arc::clone(&follower.exporter.state)).await.err().unwrap();
     assert!(error.to_string().contains("revision 3 is missing from the history"), "{error}");
+}
+
+#[tokio::test]
+async fn received_rows_are_staged_compressed() {
+    let (mut leader, follower) = (Member::new(in_memory()), Member::new(in_memory()));
+    leader.put(8);
+    let mut membership = Batch::default();
+    membership.put(
+        Family::Meta,
+        meta::MEMBERSHIP,
+        crate::raft::restored_membership(0, [(1, vec!["http://m1:2380".to_owned()])].into()),
+    );
+    leader.exporter.state.engine().write(membership).unwrap();
+    let mut file = Vec::new();
+    leader.exporter.export(&mut file).unwrap();
+    let mut staging = Staging::create(&follower.exporter.folder).unwrap();
+    for piece in file.chunks(100_000) {
+        staging.write(Bytes::copy_from_slice(piece)).await.unwrap();
+    }
+    assert!(staging.path.metadata().unwrap().len() < file.len() as u64 / 100);
+    let (_, generation) = staging.fill(Arc::clone(&follower.exporter.state)).await.unwrap();
+    assert_eq!(mvcc::revision_of(&*generation.engine().snapshot()).unwrap(), 9);
+}
+
+#[test]
+fn staging_fails_when_the_disk_cannot_hold_the_state() {
+    let simulation = std::thread::spawn(|| {
+        simulated::this_thread(1);
+        let directory = tempfile::tempdir().unwrap();
+        let mut staging = Staging::create(directory.path()).unwrap();
+        let piece: Bytes = rand::random_iter::<u8>().take(BLOCK_BYTES_TARGET * 2).collect();
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        simulated::with_full_disk(|| runtime.block_on(staging.write(piece)))
+    });
+    let error = simulation.join().unwrap().unwrap_err();
+    assert!(error.to_string().contains("it needs 1 MiB, and the disk has 0 MiB free"), "{error}");
+}
+
+#[test]
+fn backup_in_etcds_form_checks_the_space_for_its_uncompressed_size() {
+    let mut member = Member::new(crate::engine::open::rocks_engine());
+    member.put(12);
+    assert!(member.exporter.state.engine().disk_bytes() < 2 << 20 && member.mvcc.sizes().in_use > 3 << 20);
+    let file = tempfile::tempfile().unwrap();
+    let export = || Arc::clone(&member.exporter).begin_backup(Some(file.try_clone().unwrap()))();
+    let error = simulated::with_full_disk(export).unwrap_err();
+    assert!(error.to_string().contains("it needs 4 MiB"), "{error}");
+    assert_eq!(file.metadata().unwrap().len(), 0);
+    let written = export().unwrap().metadata().unwrap().len();
+    let estimated = crate::migration::database_bytes(member.mvcc.sizes().in_use.unsigned_abs());
+    assert!((written..written + written / 5).contains(&estimated), "{estimated} for {written}");
 }
 
 #[tokio::test(start_paused = true)]

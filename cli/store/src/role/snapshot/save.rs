@@ -8,9 +8,9 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use fairlead_destination::Destination;
-use fairlead_store::backup;
+use fairlead_store::{backup, disk};
 use futures::future::join_all;
 
 use super::source::{self, Scratch};
@@ -22,8 +22,16 @@ use crate::role::process::runtime;
 /// etcdctl's.
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 
-/// The time limit without `--command-timeout`. Keepalives detect a lost connection much sooner.
-const TRANSFER_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// The longest wait for one part of a snapshot. Keepalives detect a lost connection much sooner.
+const PART_WAIT_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Format {
+    /// etcd's snapshot, which is not compressed. etcd can restore it too.
+    Etcd,
+    /// Fairlead's snapshot file inside zstd. Saving and restoring it need no uncompressed copy.
+    Zstd,
+}
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Save {
@@ -32,6 +40,9 @@ pub(crate) struct Save {
     /// Replace the file if it exists, once the new one is verified.
     #[arg(long)]
     overwrite: bool,
+    /// The format of the snapshot.
+    #[arg(long, value_enum, default_value_t = Format::Etcd)]
+    format: Format,
     #[command(flatten)]
     connection: Flags,
 }
@@ -77,12 +88,12 @@ pub(super) fn connection(flags: &Flags) -> Result<Connection> {
 
 fn fetch_to(flags: &Save, path: &Path) -> Result<()> {
     let connection = connection(&flags.connection)?;
-    let limit = if flags.connection.has_command_timeout() { connection.request_timeout } else { TRANSFER_MAX };
+    let limit = if flags.connection.has_command_timeout() { connection.request_timeout } else { Duration::MAX };
     let runtime = runtime("snapshot")?;
     let url = runtime.block_on(choose(&connection))?;
     let mut partial = PartialFile::create(path)?;
-    let fetched =
-        runtime.block_on(async { tokio::time::timeout(limit, fetch(connection, &url, &mut partial.file)).await });
+    let fetching = fetch(connection, &url, flags.format, &mut partial.file);
+    let fetched = runtime.block_on(async { tokio::time::timeout(limit, fetching).await });
     fetched.context("timed out").flatten().with_context(|| format!("cannot save a snapshot of {url}"))?;
     eprintln!("verified revision {} from {url}", partial.finish(path, flags.overwrite)?);
     Ok(())
@@ -156,11 +167,21 @@ fn create(part: &Path) -> Result<File> {
     Ok(file)
 }
 
-async fn fetch(connection: Connection, url: &str, file: &mut File) -> Result<()> {
+async fn fetch(connection: Connection, url: &str, format: Format, file: &mut File) -> Result<()> {
     // A member responds only after it has read all its keys and history.
-    let client = Connection { request_timeout: TRANSFER_MAX, ..connection }.client(&[url.to_owned()])?;
-    let mut parts = client.snapshot().await?;
-    while let Some(part) = parts.next().await? {
+    let client = Connection { request_timeout: PART_WAIT_MAX, ..connection }.client(&[url.to_owned()])?;
+    let mut parts = match format {
+        Format::Etcd => client.snapshot().await?,
+        Format::Zstd => client.snapshot_zstd().await?,
+    };
+    let mut is_first = true;
+    while let Some(part) = tokio::time::timeout(PART_WAIT_MAX, parts.next()).await.context("timed out")?? {
+        if std::mem::take(&mut is_first) && matches!(format, Format::Etcd) {
+            let bytes = part.remaining_bytes.saturating_add(part.blob.len() as u64);
+            disk::require_space(file, bytes, "a snapshot in etcd's format").map_err(|error| {
+                anyhow!("{error}; choose another disk (by TMPDIR for a bucket or standard output), or --format zstd")
+            })?;
+        }
         file.write_all(&part.blob).context("cannot write the file")?;
     }
     Ok(())

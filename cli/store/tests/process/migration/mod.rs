@@ -4,6 +4,7 @@ mod ahead;
 mod archive;
 mod back;
 mod backups;
+mod compressed;
 mod config_file;
 mod directories;
 mod disks;
