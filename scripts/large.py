@@ -25,7 +25,7 @@ import sys
 import tempfile
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 sys.dont_write_bytecode = True
@@ -41,7 +41,7 @@ HALVES = {"three": (30 * GB, 1.0, 3), "one": (100 * GB, 0.5, 1)}
 LOG_BYTES = 200 * MB
 # A run stops when less than this is free.
 FREE_MIN = 1 * GB
-SAMPLE_SECONDS = 0.05
+SAMPLE_SECONDS, COMPACTION_SECONDS = 0.05, 5
 # A fault of the chaos run only names its member in a file, and lasts until this script has removed that file.
 FAULT = """\
 - name: {name}
@@ -226,6 +226,15 @@ class Run(contextlib.ExitStack):
         command = [self.settings.bench, "pods", operation, f"--bytes={self.size}", *([f"--endpoint={member.url}"] if member else [])]
         return subprocess.check_output(command, stdin=subprocess.DEVNULL, text=True, timeout=STEP_SECONDS_MAX).strip()
 
+    def fill(self, member):
+        """Writes all pods. The history is compacted meanwhile, as under Kubernetes, because only that compresses them."""
+        with ThreadPoolExecutor(1) as threads:
+            written = threads.submit(self.pods, "write", member)
+            while not written.done():
+                wait([written], COMPACTION_SECONDS)
+                member.compact()
+            written.result()
+
     def compute_checksum(self):
         if "pods" not in self.facts:
             self.facts["pods"] = self.pods("checksum")
@@ -290,7 +299,7 @@ def three(run):
         member.start(members)
     leader = wait_for("a leader", lambda: next(filter(Member.is_leader, members), None), 60)
     with run.step("fill"):
-        run.pods("write", leader)
+        run.fill(leader)
         for member in members:
             member.wait_until_serving()
     with run.step("update"):
@@ -394,7 +403,7 @@ def one(run):
 
     # The name of each step, what prepares it whether or not the run is resumed there, and what is timed.
     for name, prepare, timed in [
-        ("fill", prepare_fill, lambda: run.pods("write", member)),
+        ("fill", prepare_fill, lambda: run.fill(member)),
         ("update", lambda: serve(member), lambda: run.pods("update", member)),
         ("restart", prepare_restart, lambda: serve(member)),
         ("list", lambda: serve(member), lambda: run.check(member)),
