@@ -40,6 +40,8 @@ pub const NAMES: &[&str] = &[
     "compactBeforeCommitBatch",
     "compactBeforeCommitScheduledCompact",
     "compactBeforeSetFinishedCompact",
+    "compression::allowed",
+    "compression::on",
     "defragBeforeCopy",
     "defragBeforeRename",
     "forceNewClusterBeforeAppend",

@@ -6,6 +6,7 @@ mod auth;
 mod binary;
 mod chaos;
 mod chaos_endpoints;
+mod compression;
 mod damage;
 mod data;
 mod demo;

@@ -1,0 +1,32 @@
+//! The switch to zstd, which the start of a lone member on an earlier release's directory makes.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use fairlead_store::engine::rocks::RocksEngine;
+use fairlead_store::engine::{Engine as _, Family, schema};
+
+use super::member::free_ports;
+use super::released::{expected, start, state, unpack};
+
+#[tokio::test]
+async fn a_crash_at_each_step_of_the_switch_loses_nothing() {
+    for step in ["compression::allowed", "compression::on"] {
+        let (directory, expected) = (unpack("fcb3491a/killed"), expected("fcb3491a/killed"));
+        let url = format!("http://127.0.0.1:{}", free_ports().0);
+        let mut command = tokio::process::Command::new(crate::PROGRAM);
+        command.arg("store").args(&expected.flags[0]).current_dir(directory.path());
+        command.args([format!("--listen-client-urls={url}"), format!("--advertise-client-urls={url}")]);
+        command.env("GOFAIL_FAILPOINTS", format!("{step}=panic")).stderr(Stdio::piped()).kill_on_drop(true);
+        let crashed = tokio::time::timeout(Duration::from_secs(60), command.output()).await.expect(step).unwrap();
+        let log = String::from_utf8_lossy(&crashed.stderr);
+        assert!(!crashed.status.success() && log.contains(step), "{log}");
+
+        let engine =
+            RocksEngine::open_read_only(&directory.path().join("m1.etcd/member/state/gen-0000000001")).unwrap();
+        assert_eq!(engine.get(Family::Meta, schema::META_FORMAT).unwrap().unwrap(), "fairlead state 4", "{step}");
+        let (mut member, client) = start(directory.path(), &expected.flags[0]);
+        member.logged("ready to serve client requests").await;
+        assert_eq!(state(&client).await, expected.state, "{step}");
+    }
+}
