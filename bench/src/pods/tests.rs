@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use fairlead_api::body::{self, Form, Unknown};
+use fairlead_api::body::{self, Form};
+use fairlead_api::json::Unknown;
 
 use super::*;
 
