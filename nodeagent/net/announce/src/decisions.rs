@@ -26,8 +26,9 @@ const CONFIRMED_TICKS: u32 = 100;
 const GRACE_TICKS: u32 = 600;
 /// How long the node takes part in elections without an update. By then its addresses have expired, since nothing renews them.
 const UPDATE_TICKS_MAX: u32 = 600;
-/// A holder without caches states no version of the Nodes. Neither does an isolated node, which must lose to it.
-const SCORE_WITHOUT_CACHES: u64 = u64::MAX;
+/// A holder without caches states no version of the Nodes. Neither does an isolated node, which must lose to it, so the holder
+/// adds these bits to its recorded score. The others still decide between two such holders.
+const SCORE_WITHOUT_CACHES: u64 = u64::MAX << 32;
 
 /// What the caches say.
 #[derive(Clone, Debug, Default)]
@@ -59,6 +60,8 @@ pub(crate) struct Open {
 pub(crate) struct Record {
     pub(crate) cluster: ClusterId,
     pub(crate) addresses: BTreeMap<Ipv4Addr, Versions>,
+    /// The interfaces on which this node has to give way.
+    pub(crate) isolated: BTreeSet<u32>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -67,6 +70,8 @@ pub(crate) struct Versions {
     pub(crate) service: u64,
     /// This node or another has seen the Services below this version closed.
     pub(crate) withdrawn: u64,
+    /// This node's last [`Priority::score`], or 0.
+    pub(crate) score: u64,
 }
 
 /// An address that this node has held or watched.
@@ -143,7 +148,7 @@ pub(crate) struct Decisions {
 }
 
 impl Decisions {
-    pub(crate) fn new(Record { cluster, addresses }: Record) -> Decisions {
+    pub(crate) fn new(Record { cluster, addresses, isolated }: Record) -> Decisions {
         let entries =
             addresses.into_iter().map(|(address, versions)| (address, Entry { versions, ..Entry::default() }));
         let grace = if cluster.is_known() { 0 } else { GRACE_TICKS };
@@ -152,7 +157,7 @@ impl Decisions {
             cluster,
             nodes: 0,
             heard: BTreeSet::new(),
-            isolation: BTreeMap::new(),
+            isolation: isolated.into_iter().map(|interface| (interface, Isolation::alone())).collect(),
             is_leaving: false,
             grace,
             ticks_since_update: 0,
@@ -167,7 +172,8 @@ impl Decisions {
 
     pub(crate) fn record(&self) -> Record {
         let addresses = self.entries.iter().map(|(address, entry)| (*address, entry.versions));
-        Record { cluster: self.cluster, addresses: addresses.collect() }
+        let isolated = self.isolation.iter().filter(|(_, it)| it.is_isolated()).map(|(interface, _)| *interface);
+        Record { cluster: self.cluster, addresses: addresses.collect(), isolated: isolated.collect() }
     }
 
     /// The addresses that `lo` must have.
@@ -209,7 +215,8 @@ impl Decisions {
     pub(crate) fn confirm(&mut self, Doubt { address, version, .. }: Doubt) {
         let Some(entry) = self.entries.get_mut(&address).filter(|entry| entry.cached == Some(version)) else { return };
         if entry.is_doubted() {
-            (entry.versions, entry.confirmed) = (Versions { service: version, withdrawn: 0 }, CONFIRMED_TICKS);
+            (entry.versions, entry.confirmed) =
+                (Versions { service: version, withdrawn: 0, ..entry.versions }, CONFIRMED_TICKS);
         }
         entry.election.confirm();
     }
@@ -238,12 +245,16 @@ impl Decisions {
             let is_held = held.contains(address);
             let open = match view {
                 Some(view) => view.open.get(address).copied(),
-                None => (is_held && entry.interface.is_some())
-                    .then_some(Open { version: entry.versions.service, rank: Some((WATCHERS, SCORE_WITHOUT_CACHES)) }),
+                None => entry.interface.filter(|_| is_held).map(|interface| {
+                    let is_isolated = self.isolation.get(&interface).is_some_and(Isolation::is_isolated);
+                    let score = entry.versions.score | if is_isolated { 0 } else { SCORE_WITHOUT_CACHES };
+                    Open { version: entry.versions.service, rank: Some((WATCHERS, score)) }
+                }),
             };
             if let Some(view) = view {
                 entry.claimed = view.claims.get(address).copied().unwrap_or(view.claims_version.saturating_add(1));
-                let Versions { service, withdrawn } = &mut entry.versions;
+                let Versions { service, withdrawn, score } = &mut entry.versions;
+                *score = open.and_then(|open| open.rank).map_or(0, |(_, score)| score);
                 if open.is_none() && *service > 0 {
                     (*withdrawn, entry.repeats) = (service.saturating_add(1).max(*withdrawn), REPEATS);
                 }

@@ -395,8 +395,8 @@ fn a_stale_first_in_rank_does_not_take_the_address_from_a_holder_that_restarts()
 
 /// A holder of the version 7 that has just started.
 fn holder(cluster: ClusterId) -> Decisions {
-    let addresses = BTreeMap::from([(ADDRESS, Versions { service: 7, withdrawn: 0 })]);
-    let mut decisions = Decisions::new(Record { cluster, addresses });
+    let addresses = BTreeMap::from([(ADDRESS, Versions { service: 7, withdrawn: 0, score: 0 })]);
+    let mut decisions = Decisions::new(Record { cluster, addresses, ..Record::default() });
     decisions.update(None, &BTreeSet::from([ADDRESS]), |_| Some(INTERFACE));
     decisions
 }
@@ -449,8 +449,9 @@ fn a_repeated_withdrawal_stops_a_holder_only_when_its_apiserver_no_longer_confir
 
 #[test]
 fn the_oldest_closed_addresses_are_forgotten() {
-    let addresses = (1..=1025_u32).map(|at| (at.into(), Versions { service: 0, withdrawn: at.into() })).collect();
-    let mut decisions = Decisions::new(Record { cluster: ORIGINAL, addresses });
+    let addresses =
+        (1..=1025_u32).map(|at| (at.into(), Versions { service: 0, withdrawn: at.into(), score: 0 })).collect();
+    let mut decisions = Decisions::new(Record { cluster: ORIGINAL, addresses, ..Record::default() });
     decisions.update(Some(&View::default()), &BTreeSet::new(), |_| Some(INTERFACE));
     assert!(decisions.record().addresses.into_keys().eq((2..=1025_u32).map(Ipv4Addr::from)));
 }

@@ -22,7 +22,10 @@ pub(crate) fn ruleset<'a>(
     let (addresses, ports, links) = (Name::new("announced"), Name::new("service-ports"), Name::new("links"));
     let (closed, unsettled) = (Name::new("closed"), Name::new("unsettled"));
     let chain = |name, hook, open: Option<_>| {
-        let rules = [text!("ct direction reply accept"), text!("meta l4proto 1 accept")].into_iter().chain(open);
+        // The proxy's challenge to a client on this node, whose own address is the announced one.
+        let challenge = text!("iif \"lo\" tcp flags & (syn | ack) == syn | ack accept");
+        let rules =
+            [text!("ct direction reply accept"), text!("meta l4proto 1 accept"), challenge].into_iter().chain(open);
         let rules = [text!("meta nfproto != ipv4 accept"), text!("ip daddr != @", addresses, " accept")]
             .into_iter()
             .chain(rules)

@@ -27,6 +27,10 @@ enum State {
 }
 
 impl Isolation {
+    pub(crate) fn alone() -> Isolation {
+        Isolation { silence: None, state: State::Alone }
+    }
+
     pub(crate) fn is_isolated(&self) -> bool {
         self.state != State::Connected
     }

@@ -85,7 +85,10 @@ impl Link {
             let rank = (at + count - index % count) % count;
             (
                 address(index),
-                Open { version: 1, rank: Some((if node.is_alone { 0 } else { rank }, !(rank as u64 + 1))) },
+                Open {
+                    version: 1,
+                    rank: Some((if node.is_alone { 0 } else { rank }, !((rank as u64 + 1) * 0x1_0000_0001))),
+                },
             )
         };
         let open = BTreeMap::from_iter((0..ADDRESSES).map(open));
@@ -124,6 +127,11 @@ impl Link {
                 self.step(at).into_iter().for_each(|frame| self.broadcast(at, frame));
             }
         }
+    }
+
+    fn restart(&mut self, at: usize, has_caches: bool) {
+        let record = self.nodes[at].agent.take().unwrap().record();
+        (self.nodes[at].agent, self.nodes[at].has_caches) = (Some(Decisions::new(record)), has_caches);
     }
 
     /// Fails if an address has two holders, or none for more than half a second.
@@ -177,8 +185,8 @@ fn a_server_that_returns_with_the_newest_nodes_takes_no_address_of_another() {
 fn a_node_that_returns_takes_no_address_of_an_agent_without_caches() {
     for seed in 0..SEEDS {
         let mut link = Link::new(seed, 2);
-        let (own, record) = (link.nodes[1].held.clone(), link.nodes[1].agent.take().unwrap().record());
-        (link.nodes[1].agent, link.nodes[1].has_caches) = (Some(Decisions::new(record)), false);
+        let own = link.nodes[1].held.clone();
+        link.restart(1, false);
         link.nodes[0].is_on_link = false;
         link.run(7 * SECOND);
         assert_eq!(link.nodes[0].held.len(), ADDRESSES, "seed {seed}");
@@ -186,6 +194,40 @@ fn a_node_that_returns_takes_no_address_of_an_agent_without_caches() {
         link.run(3 * SECOND);
         assert_eq!(link.nodes[1].held, own, "seed {seed}");
         assert_eq!(link.holders(), link.firsts(), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_node_that_restarts_while_it_is_cut_off_takes_no_address_of_another() {
+    for (seed, count, has_caches) in [(0, 2, false), (1, 2, true), (2, 3, false), (3, 3, true)] {
+        let mut link = Link::new(seed, count);
+        link.nodes[0].is_on_link = false;
+        link.run(7 * SECOND);
+        link.nodes[0].version = 2;
+        link.restart(0, has_caches);
+        link.run(3 * SECOND);
+        assert_eq!(link.nodes[0].held.len(), ADDRESSES, "seed {seed}");
+        link.nodes[0].is_on_link = true;
+        for tick in 0..5 * SECOND {
+            link.run(1);
+            for (holders, first) in link.holders().into_iter().zip(link.firsts()) {
+                assert!(first == [0] || holders.contains(&first[0]), "seed {seed}, tick {tick}");
+                assert!(tick < 2 * SECOND || holders.len() == 1, "seed {seed}, tick {tick}");
+            }
+        }
+    }
+}
+
+#[test]
+fn of_two_holders_without_caches_one_gives_way() {
+    for count in [2, 3] {
+        let mut link = Link::new(0, count);
+        link.nodes[0].is_on_link = false;
+        link.run(7 * SECOND);
+        (0..count).for_each(|at| link.restart(at, false));
+        link.nodes[0].is_on_link = true;
+        link.run(3 * SECOND);
+        assert!(link.holders().iter().all(|holders| holders.len() == 1), "{:?}", link.holders());
     }
 }
 

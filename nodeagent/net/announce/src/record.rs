@@ -14,14 +14,19 @@ use crate::owner::hash;
 
 /// Further addresses are not recorded.
 const ADDRESSES_MAX: usize = 4096;
-const BYTES_MAX: u64 = 64 * (ADDRESSES_MAX as u64 + 2);
+/// Nor are further isolated interfaces.
+const INTERFACES_MAX: usize = 64;
+const BYTES_MAX: u64 = 96 * (ADDRESSES_MAX as u64 + 2);
 /// The pause after a failed write.
 const RETRY: Duration = Duration::from_secs(30);
 
-fn encode(Record { cluster: ClusterId { created, current, previous }, addresses }: &Record) -> String {
+fn encode(Record { cluster: ClusterId { created, current, previous }, addresses, isolated }: &Record) -> String {
     let lines = addresses.iter().take(ADDRESSES_MAX);
-    let lines = lines.map(|(address, Versions { service, withdrawn })| format!("{address} {service} {withdrawn}\n"));
-    let body = format!("{created} {current} {previous}\n{}", lines.collect::<Vec<_>>().concat());
+    let lines = lines
+        .map(|(address, Versions { service, withdrawn, score })| format!("{address} {service} {withdrawn} {score}\n"));
+    let isolated =
+        Vec::from_iter(isolated.iter().take(INTERFACES_MAX).map(|interface| format!(" {interface}"))).concat();
+    let body = format!("{created} {current} {previous}{isolated}\n{}", lines.collect::<Vec<_>>().concat());
     format!("{}\n{body}", hash(body.bytes()))
 }
 
@@ -30,11 +35,21 @@ fn decode(text: &str) -> Option<Record> {
     let mut lines = body.lines().map(|line| line.split(' '));
     let mut first = lines.next()?.map(|word| word.parse::<u64>().ok());
     let cluster = ClusterId { created: first.next()??, current: first.next()??, previous: first.next()?? };
+    let isolated = first.map(|interface| interface?.try_into().ok()).collect::<Option<_>>()?;
     let addresses = lines.map(|mut words| {
         let address = words.next()?.parse().ok()?;
-        Some((address, Versions { service: words.next()?.parse().ok()?, withdrawn: words.next()?.parse().ok()? }))
+        let mut numbers = words.map(|word| word.parse::<u64>().ok());
+        // Release 0.5.0 writes no score.
+        Some((
+            address,
+            Versions {
+                service: numbers.next()??,
+                withdrawn: numbers.next()??,
+                score: numbers.next().unwrap_or(Some(0))?,
+            },
+        ))
     });
-    Some(Record { cluster, addresses: addresses.collect::<Option<_>>()? })
+    Some(Record { cluster, addresses: addresses.collect::<Option<_>>()?, isolated })
 }
 
 /// The empty record if the file is missing or damaged.
@@ -80,11 +95,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_record_of_release_0_5_0_is_read() {
+        let body = "1 2 3\n192.0.2.1 7 5\n";
+        let record = decode(&format!("{}\n{body}", hash(body.bytes()))).unwrap();
+        assert_eq!(record.addresses[&Ipv4Addr::new(192, 0, 2, 1)], Versions { service: 7, withdrawn: 5, score: 0 });
+        assert!(record.cluster.previous == 3 && record.isolated.is_empty());
+    }
+
+    #[test]
     fn a_record_is_bounded_and_a_cut_or_changed_one_is_rejected() {
         let record = |count: u32| {
-            let versions = Versions { service: u64::MAX, withdrawn: u64::MAX - 1 };
+            let versions = Versions { service: u64::MAX, withdrawn: u64::MAX - 1, score: u64::MAX - 2 };
             let addresses = (0..count).map(|at| (Ipv4Addr::from(u32::MAX - at), versions)).collect();
-            Record { cluster: ClusterId { created: 1, current: 2, previous: 3 }, addresses }
+            Record {
+                cluster: ClusterId { created: 1, current: 2, previous: 3 },
+                addresses,
+                isolated: (0..count).collect(),
+            }
         };
         let text = encode(&record(2));
         assert_eq!(decode(&text), Some(record(2)));

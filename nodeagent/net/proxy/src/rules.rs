@@ -191,7 +191,7 @@ impl Builder<'_> {
 
     /// Each endpoint has a set of its clients, which is deleted with it. The clients of a `displaced` one stay in its set and enter
     /// no other, so they return to it. Meanwhile a hash of their address chooses. They also enter the set `moved`, so that the
-    /// same hash chooses for good if their endpoint is removed.
+    /// same hash chooses if their endpoint is removed. It chooses anew whenever the number of endpoints changes.
     fn sticky(
         &mut self,
         endpoints: &[SocketAddr],
