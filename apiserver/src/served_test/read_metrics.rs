@@ -74,6 +74,12 @@ async fn an_events_wait_for_its_watcher_is_measured_but_not_the_history() {
         let of = |part| value(&registry, &format!("watch_events_dispatch_duration_seconds_{part}"), stage);
         assert_eq!((of("count"), of("sum").round()), (1.0, seconds), "{stage}");
     }
+    for number in 0..16 {
+        create(&server, &format!("d{number}")).await;
+        watch.short().await;
+    }
+    assert!(watch.short().now_or_never().is_none());
+    assert_eq!(value(&registry, "watch_events_dispatch_duration_seconds_count", "\"total\""), 2.0, "one in 16");
 }
 
 #[tokio::test(start_paused = true)]
