@@ -1,3 +1,5 @@
+//! The switch to zstd on a real database, judged by the size of its tables.
+
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
