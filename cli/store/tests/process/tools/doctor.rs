@@ -5,6 +5,8 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
+use fairlead_store::engine::rocks::{self, RocksEngine};
+
 use super::{cluster, etcdctl, fairlead, finish, real_etcd, run, unused_url, url};
 use crate::node::{Node, READY};
 use crate::pki::Pki;
@@ -28,6 +30,10 @@ async fn a_member_that_was_killed_before_its_first_flush_is_not_called_empty() {
     node.start().await;
     etcdctl(&format!("--endpoints={} put key value", url(node.client_port))).await;
     node.kill().await;
+    // The switch to zstd flushes right after the start, so the state from before that is made anew.
+    let state = node.path("d/member/state/gen-0000000001");
+    std::fs::remove_dir_all(&state).unwrap();
+    drop(RocksEngine::open(&state, &rocks::Config::default()).unwrap());
     let text = run(&node, "doctor --data-dir=d", 0, "the data is in the Raft log").await;
     assert!(!text.contains("empty"), "{text}");
 }

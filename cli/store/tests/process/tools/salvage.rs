@@ -177,9 +177,11 @@ async fn the_keys_of_a_damaged_block_come_from_a_backup_if_the_history_shows_the
 async fn lost_large_values_cost_no_write_of_the_log_until_one_is_compared() {
     let mut node = Node::new("http", "--data-dir=d --log-segment-bytes=1MiB");
     node.start().await;
-    // Each has a block of its own.
-    let values: Vec<_> = (0..5).map(|_| Alphanumeric.sample_string(&mut rand::rng(), 5_000)).collect();
-    for (at, value) in values.iter().enumerate() {
+    // Each has a block of its own. Random bytes keep that uncompressed, so that the text in it can be found.
+    let values: Vec<_> = (0..5).map(|_| Alphanumeric.sample_string(&mut rand::rng(), 600)).collect();
+    let stored =
+        Vec::from_iter(values.iter().map(|text| Vec::from_iter(text.bytes().chain(rand::random_iter().take(4_400)))));
+    for (at, value) in stored.iter().enumerate() {
         node.client().put(kv::put(format!("/{at}"), value.clone())).await.unwrap();
     }
     compact(&node, 3).await;
@@ -188,7 +190,7 @@ async fn lost_large_values_cost_no_write_of_the_log_until_one_is_compared() {
     shell(&node, "cp -r d/member/state flushed").await;
     node.start().await;
     let client = node.client();
-    let put_if = async |key: &str, value: &str| {
+    let put_if = async |key: &str, value: &[u8]| {
         let compare = pb::Compare {
             key: key.to_owned().into(),
             target: pb::compare::CompareTarget::Value.into(),
@@ -200,11 +202,11 @@ async fn lost_large_values_cost_no_write_of_the_log_until_one_is_compared() {
         assert!(client.txn(txn).await.unwrap().succeeded);
     };
     client.put(kv::put("/0", "replaced")).await.unwrap();
-    put_if("/0", "replaced").await;
+    put_if("/0", b"replaced").await;
     client.put(pb::PutRequest { ignore_value: true, ..kv::put("/3", "") }).await.unwrap();
     let mut expected = keys(&client, 0).await.unwrap();
     expected.remove(3);
-    put_if("/3", &values[3]).await;
+    put_if("/3", &stored[3]).await;
     node.kill().await;
     shell(&node, "rm -r d/member/state && mv flushed d/member/state").await;
     // Otherwise the log alone would be the better source.
