@@ -1,11 +1,10 @@
 //! `fairlead doctor` on a member's settings and on running clusters.
 
+use fairlead_store::engine::rocks::{self, RocksEngine};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
-
-use fairlead_store::engine::rocks::{self, RocksEngine};
 
 use super::{cluster, etcdctl, fairlead, finish, real_etcd, run, unused_url, url};
 use crate::node::{Node, READY};
