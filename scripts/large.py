@@ -48,7 +48,7 @@ FAULT = """\
   target: {target}
   start: echo "$CHAOS_NAME" >member; mv member {name}.fault; while [ -e {name}.fault ]; do sleep 0.1; done
   for: 1s
-  timeout: 12h
+  timeout: 1h
 """
 
 
