@@ -27,7 +27,7 @@ const GRACE_TICKS: u32 = 600;
 /// How long the node takes part in elections without an update. By then its addresses have expired, since nothing renews them.
 const UPDATE_TICKS_MAX: u32 = 600;
 /// A holder without caches states no version of the Nodes. Neither does an isolated node, which must lose to it, so the holder
-/// adds these bits to its recorded score. The others still decide between two such holders.
+/// adds these bits to its recorded score. The lower bits still decide between two such holders.
 const SCORE_WITHOUT_CACHES: u64 = u64::MAX << 32;
 
 /// What the caches say.
