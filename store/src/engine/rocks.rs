@@ -140,6 +140,8 @@ impl RocksEngine {
                 engine.write(stamp)?;
                 engine.flush()?;
             }
+            // Also if `Compression::of` could not read the record, so that it never falls.
+            Some(found) if found == schema::FORMAT_4 => _ = engine.compression.allow(),
             Some(found) if schema::is_known_format(&found) => {}
             Some(found) => {
                 return Err(refused(format!(
