@@ -31,6 +31,12 @@ impl Member {
 
     /// Some keys are only in tables. After `Signal::KILL`, others are only in the log.
     async fn with_purged_log(signal: Signal) -> (Member, Tree) {
+        let (member, _, stopped) = Member::with_purged_log_around_stop(signal).await;
+        (member, stopped)
+    }
+
+    /// Also returns the files of the state as they were just before the stop.
+    async fn with_purged_log_around_stop(signal: Signal) -> (Member, Tree, Tree) {
         let mut member = Member::new();
         let process = member.subject.start().await.unwrap();
         member.put("early", 300, 200).await;
@@ -40,9 +46,10 @@ impl Member {
         member.verify().await;
         member.put("large", 2, LARGE_BYTES).await;
         member.put("last", 1, 200).await;
+        let running = Tree::read(&member.subject.data().join("member/state"));
         member.subject.stop(process, signal).await;
-        let tree = Tree::read(&member.subject.data());
-        (member, tree)
+        let stopped = Tree::read(&member.subject.data());
+        (member, running, stopped)
     }
 
     fn client(&self) -> etcd::Client {
@@ -131,9 +138,13 @@ async fn losses_that_resemble_a_crash_or_a_new_member_are_refused() {
 
 #[tokio::test]
 async fn a_manifest_cut_between_records_is_accepted_only_if_the_log_has_the_rest() {
-    let (member, tree) = Member::with_purged_log(Signal::TERM).await;
+    let (member, running, mut tree) = Member::with_purged_log_around_stop(Signal::TERM).await;
     let (path, _) = tree.find("MANIFEST", "lease_keys");
-    let starts: Vec<usize> = record_starts(tree.0[&path].as_ref().unwrap()).collect();
+    // After the flush at the stop, RocksDB may have merged the tables that an earlier end of the manifest names.
+    let length = running.0[&path].as_ref().unwrap().len();
+    tree.0.extend(running.0.into_iter().filter(|(path, _)| path.extension().is_some_and(|it| it == "sst")));
+    tree.put_back(&member.subject.data());
+    let starts: Vec<usize> = record_starts(tree.0[&path].as_ref().unwrap()).filter(|at| *at <= length).collect();
     let accepted = starts.partition_point(|length| {
         tree.put_back(&path);
         Damage::Cut(*length).apply(&path);
