@@ -183,7 +183,8 @@ fn verify(snapshot: &Path, options: Options) -> Result<Form, snapshot_file::Erro
         return Ok(Form::Etcd(inspected.summary));
     }
     let history = options.bump_revision == 0 || !options.skip_hash_check;
-    snapshot_file::verify_scope(snapshot, Scope { digest: !options.skip_hash_check, history }).map(Form::Fairlead)
+    let verified = snapshot_file::verify_scope(snapshot, Scope { digest: !options.skip_hash_check, history })?;
+    Ok(Form::Fairlead(verified.summary))
 }
 
 /// Loads the file and bumps the revision.
@@ -257,11 +258,7 @@ fn found_log(folder: &Path, index: u64) -> Result<(), Error> {
 fn fill(snapshot: &Path, form: Form, config: &Config, engine: OpenEngine, options: Options) -> Result<Summary, Error> {
     let dir = DataDir::open_for_restore(config, rand::random())?;
     let engine = raft::open_state(&dir.state, engine)?;
-    // First, so that the values are compressed as they are loaded.
-    let mut stamp = Batch::default();
-    stamp.put(Family::Meta, schema::META_FORMAT, schema::FORMAT_4);
-    engine.write(stamp)?;
-    engine.flush()?;
+    engine::start_compression(&*engine)?;
     let summary = load(snapshot, form, &*engine, options)?;
     let members = data_dir::initial_ids(config).into_iter().map(|(_, id, urls)| (id, urls)).collect();
     let index = summary.header.applied.map_or(0, |applied| applied.index);

@@ -272,6 +272,9 @@ pub trait Engine: Send + Sync + 'static {
     /// snapshots that are open now are closed.
     fn compact_soon(&self, family: Family, from: &[u8], to: &[u8]);
 
+    /// Says that no more large values are coming for now, so that those that are flushed may be compressed. Returns at once.
+    fn compress_soon(&self) {}
+
     /// Bytes on disk.
     fn disk_bytes(&self) -> u64;
 
@@ -310,4 +313,12 @@ pub trait Engine: Send + Sync + 'static {
 
     /// An error that the engine met in the background and that ends the process, if any.
     fn background_error(&self) -> Option<Error>;
+}
+
+/// Gives an empty state format 4, so that large values are compressed as they are loaded. Blocks.
+pub(crate) fn start_compression(engine: &dyn Engine) -> Result<(), Error> {
+    let mut stamp = Batch::default();
+    stamp.put(Family::Meta, schema::META_FORMAT, schema::FORMAT_4);
+    engine.write(stamp)?;
+    engine.flush()
 }

@@ -15,6 +15,7 @@ mod full_disk_test;
 mod garbage;
 mod options;
 mod read_only;
+mod samples;
 mod snapshot;
 
 use std::path::{Path, PathBuf};
@@ -30,7 +31,7 @@ use rocksdb::{
 };
 
 use self::background::{Wish, Work, check_running, compact_on_wish, drop_files, flush, is_backlogged, send_wish};
-use self::compression::{Compression, with_zstd};
+use self::compression::{Compression, LAST_KEY, with_zstd};
 pub(crate) use self::directory::{DAMAGE_NOTE, table_that_fails_with};
 use self::garbage::Garbage;
 use self::options::{database_options, family_options};
@@ -51,13 +52,14 @@ pub struct Config {
     /// One family's memtable, bytes; twice that for all together. A full one flushes all, so this bounds what is replayed
     /// after a crash. Default 16 MiB: about 40 k small puts, a quarter of a second.
     pub memtable_bytes: usize,
-    /// Flushes and compactions at a time. Default 2: the machine's cores are shared with the store.
+    /// Flushes and compactions at a time. Default 3: a second compaction runs only while level 0 of a family
+    /// is filling up, so that a long one of `base` does not delay writes.
     pub background_jobs_max: i32,
 }
 
 impl Default for Config {
     fn default() -> Self {
-        Config { block_cache_bytes: 64 << 20, memtable_bytes: 16 << 20, background_jobs_max: 2 }
+        Config { block_cache_bytes: 64 << 20, memtable_bytes: 16 << 20, background_jobs_max: 3 }
     }
 }
 
@@ -150,6 +152,7 @@ impl RocksEngine {
                 )));
             }
         }
+        engine.compress_soon();
         Ok(engine)
     }
 
@@ -168,6 +171,12 @@ impl RocksEngine {
             && wishes.try_send(Wish { family, from: from.to_vec(), to: to.to_vec(), work }).is_err()
         {
             self.garbage.release();
+        }
+    }
+
+    fn ask_of_base(&self, work: Work) {
+        if let Some(wishes) = &self.wishes {
+            send_wish(wishes, Wish { family: Family::Base, from: LAST_KEY.to_vec(), to: LAST_KEY.to_vec(), work });
         }
     }
 
@@ -235,6 +244,15 @@ impl Engine for RocksEngine {
                 Op::DeleteRange(family, from, to) => out.delete_range_cf(handles[*family as usize], from, to),
             }
         }
+        let large = samples::large_values(batch);
+        if !large.is_empty() {
+            if self.compression.observe(&large) {
+                self.ask_of_base(Work::AdaptCompression);
+            }
+            if self.compression.is_gathering() {
+                out.delete_cf(handles[Family::Base as usize], LAST_KEY);
+            }
+        }
         let format = self.compression.format_after(batch);
         if let Some(format) = format {
             out.put_cf(handles[Family::Meta as usize], schema::META_FORMAT, format);
@@ -287,6 +305,10 @@ impl Engine for RocksEngine {
         {
             send_wish(wishes, wish);
         }
+    }
+
+    fn compress_soon(&self) {
+        self.ask_of_base(Work::Compress);
     }
 
     fn disk_bytes(&self) -> u64 {

@@ -87,6 +87,11 @@ pub(crate) fn is_known_format(format: &[u8]) -> bool {
     [FORMAT, FORMAT_2, FORMAT_3, FORMAT_4].contains(&format)
 }
 
+/// Whether every member has [`FORMAT_4`] at the cluster version in `record`.
+pub(crate) fn has_format_4(record: &[u8]) -> bool {
+    read_version(record) >= Some(FORMAT_4_CLUSTER_VERSION)
+}
+
 /// The format that a batch needs, if it sets a cluster version that has one. Engines write it in the same batch, so that no
 /// writer of a state (apply, a restore, an import) can leave one that an older release would open and misread.
 pub(super) fn format_needed_by(ops: &[Op]) -> Option<&'static [u8]> {

@@ -471,6 +471,7 @@ pub(crate) fn remove(shared: &Shared, engine: &Arc<dyn Engine>) -> Result<(), Er
     progress.save(&mut batch);
     engine.write(batch)?;
     engine.compact_soon(Family::History, &from, &to);
+    engine.compress_soon();
     shared.reads.invalidate();
     if Arc::ptr_eq(&shared.published().engine, engine) {
         shared.removed.send_replace(progress.removed);

@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::load::refuse_other_form;
 use super::{Error, Reader, Summary};
-use crate::engine::Family;
+use crate::engine::{Family, schema};
 use crate::meta;
 use crate::mvcc::Consistency;
 
@@ -33,17 +33,25 @@ impl Scope {
     }
 }
 
+/// A snapshot file with a complete state.
+#[derive(Debug)]
+pub(crate) struct Verified {
+    pub summary: Summary,
+    /// Whether the members of its cluster compress their large values.
+    pub is_compressed: bool,
+}
+
 /// Checks the checksums of the snapshot at `path`, and that its history, keys, leases and sizes are complete and agree.
 ///
 /// # Errors
 /// As [`verify`](super::verify); [`Error::StateForm`]; for an incomplete state, [`Error::File`] whose source has the kind
 /// [`io::ErrorKind::InvalidData`] and lists what is missing.
 pub fn verify_contents(path: &Path) -> Result<Summary, Error> {
-    verify_scope(path, Scope::ALL)
+    Ok(verify_scope(path, Scope::ALL)?.summary)
 }
 
 /// Like [`verify_contents`], for the parts in `scope`.
-pub(crate) fn verify_scope(path: &Path, scope: Scope) -> Result<Summary, Error> {
+pub(crate) fn verify_scope(path: &Path, scope: Scope) -> Result<Verified, Error> {
     let mut file = File::open(path).map_err(failed("open", path))?;
     if file.rewind().is_err() {
         let mut copy = tempfile::tempfile().map_err(failed("copy", path))?;
@@ -54,12 +62,13 @@ pub(crate) fn verify_scope(path: &Path, scope: Scope) -> Result<Summary, Error> 
 }
 
 /// Verifies the bytes of `input`; `path` names them in errors.
-pub(crate) fn verify_input(path: &Path, mut input: impl Read + Seek, scope: Scope) -> Result<Summary, Error> {
+pub(crate) fn verify_input(path: &Path, mut input: impl Read + Seek, scope: Scope) -> Result<Verified, Error> {
     let mut records: HashMap<&[u8], Bytes> = HashMap::new();
     let summary = reader(path, &mut input, scope)?.drain(|block| {
         refuse_other_form(path, &block)?;
         for (key, value) in block.records.iter().filter(|_| block.family == Family::Meta) {
-            if let Some(name) = Consistency::RECORDS.into_iter().chain([meta::APPLIED]).find(|name| key[..] == **name) {
+            let mut names = Consistency::RECORDS.into_iter().chain([meta::APPLIED, meta::CLUSTER_VERSION]);
+            if let Some(name) = names.find(|name| key[..] == **name) {
                 records.insert(name, value.clone());
             }
         }
@@ -79,7 +88,8 @@ pub(crate) fn verify_input(path: &Path, mut input: impl Read + Seek, scope: Scop
         Ok(())
     })?;
     check.finish().map_err(incomplete)?;
-    Ok(summary)
+    let is_compressed = records.get(meta::CLUSTER_VERSION).is_some_and(|version| schema::has_format_4(version));
+    Ok(Verified { summary, is_compressed })
 }
 
 fn reader<R: Read + Seek>(path: &Path, mut input: R, scope: Scope) -> Result<Reader<R>, Error> {

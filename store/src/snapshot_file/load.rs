@@ -29,6 +29,7 @@ pub(crate) fn load_scope(path: &Path, engine: &dyn Engine, scope: Scope) -> Resu
         Ok(())
     })?;
     engine.flush()?;
+    engine.compress_soon();
     Ok(summary)
 }
 

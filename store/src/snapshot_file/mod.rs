@@ -32,7 +32,7 @@ pub(crate) use compressed::{ZSTD_MAGIC, encoder, has_magic};
 pub use contents::verify_contents;
 #[cfg(any(test, fuzzing))]
 pub(crate) use contents::verify_input;
-pub(crate) use contents::{Scope, verify_scope};
+pub(crate) use contents::{Scope, Verified, verify_scope};
 pub use create::create;
 pub use error::Error;
 #[cfg(any(test, fuzzing))]

@@ -26,6 +26,10 @@ pub(super) enum Work {
     RemoveGarbage(Rest),
     /// Flush all families.
     Flush,
+    /// Merge level 0 of `base`, which is not compressed, if it has enough.
+    Compress,
+    /// Suspend or resume zstd.
+    AdaptCompression,
 }
 
 /// Fails with the background error that has stopped the database, if any.
@@ -39,7 +43,7 @@ pub(super) fn check_running(db: &DB) -> Result<(), rocksdb::Error> {
     db.write_opt(WriteBatch::default(), &no_log)
 }
 
-/// RocksDB stops writes at three full memtables, and slows them at 20 files in level 0.
+/// RocksDB stops writes at three full memtables, and slows them from 20 files in level 0 on.
 pub(super) fn is_backlogged(db: &DB, family: Family) -> bool {
     let count = |name| db.property_int_value_cf(handle(db, family), name).ok().flatten().unwrap_or(0);
     let level_0 = properties::num_files_at_level(0);
@@ -79,14 +83,36 @@ pub(super) fn compact_on_wish(db: &DB, wishes: &Receiver<Wish>, garbage: &Garbag
         match wish.work {
             // Tables that are in the last level already may have an older compression, and small ones a dictionary each.
             Work::Compact if wish.family == Family::Base => {
-                match check_running(db)
-                    .and_then(|()| if compression.is_due() { flush(db, compression) } else { Ok(()) })
-                {
-                    Ok(()) => compact(BottommostLevelCompaction::ForceOptimized),
-                    Err(error) => tracing::warn!(%error, "engine: cannot rewrite the large values; defragment later"),
+                let rewrite = || {
+                    check_running(db)?;
+                    if compression.is_due() {
+                        flush(db, compression)?;
+                    }
+                    compact(if compression.is_active() {
+                        BottommostLevelCompaction::ForceOptimized
+                    } else {
+                        BottommostLevelCompaction::IfHaveCompactionFilter
+                    });
+                    check_running(db)
+                };
+                let bytes = || db.property_int_value_cf(handle(db, Family::Base), properties::LIVE_SST_FILES_SIZE);
+                match (bytes(), rewrite(), bytes()) {
+                    (_, Err(error), _) => {
+                        tracing::warn!(%error, "engine: cannot rewrite the large values; defragment later");
+                    }
+                    (Ok(Some(before @ 1..)), _, Ok(Some(after))) => {
+                        tracing::info!(before, after, "engine: the rewrite of the large values has ended");
+                    }
+                    _ => {}
                 }
             }
             Work::Compact => compact(BottommostLevelCompaction::IfHaveCompactionFilter),
+            Work::Compress => {
+                if compression.is_merge_due(db) && check_running(db).is_ok() {
+                    compact(BottommostLevelCompaction::IfHaveCompactionFilter);
+                }
+            }
+            Work::AdaptCompression => compression.adapt(db),
             Work::DropFiles => {
                 if let Err(error) = drop_files(db, &wish) {
                     tracing::warn!(family = wish.family.name(), %error, "engine: failed to drop the files of deleted rows");

@@ -2,25 +2,52 @@
 //!
 //! Earlier releases cannot read zstd, and tell so only by the format record. So no such table is written before that record is
 //! durable, and the record never falls again. Each table names its own compression, so a state may have both.
+//!
+//! A flush does not compress, because apply may be waiting for it. RocksDB does when it merges level 0, which gives tables that
+//! are large enough for a dictionary each. If neither new values nor stored ones shrink, as in a cluster that encrypts all its
+//! objects, zstd is suspended, and tables are written as before the switch.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use rocksdb::{DB, Options};
+use rocksdb::{DB, Options, properties};
 
 use super::handle;
+use super::samples::{Samples, shrinks};
 use crate::engine::{Batch, Family, Op, schema};
 
-/// A block holds about one large value, so what values share is found only through the dictionary that each table trains.
-const ZSTD_OPTIONS: [(&str, &str); 3] = [
-    ("compression", "kZSTD"),
-    ("compression_opts", "{level=3;max_dict_bytes=65536;zstd_max_train_bytes=1048576;max_dict_buffer_bytes=16777216}"),
-    // Levels are sized in compressed bytes. With the default, each merge of level 0 would compress gigabytes of values again.
-    ("max_bytes_for_level_base", "67108864"),
+/// Each option of `base`, its value for zstd, and that of [`family_options`](super::options::family_options).
+const OPTIONS: [(&str, &str, &str); 7] = [
+    ("compression_per_level", "kNoCompression:kZSTD", "kLZ4Compression"),
+    // A block holds about one large value, so what values share is found only through the dictionary that each table trains.
+    (
+        "compression_opts",
+        "{level=3;max_dict_bytes=65536;zstd_max_train_bytes=2097152;max_dict_buffer_bytes=16777216}",
+        "{level=32767;max_dict_bytes=0;zstd_max_train_bytes=0;max_dict_buffer_bytes=0}",
+    ),
+    // Level 0 is merged at this size, with a level of at most this size.
+    ("max_bytes_for_level_base", "134217728", "268435456"),
+    ("level0_file_num_compaction_trigger", "16", "8"),
+    // Equal to the number that stops writes: a restore waits for the merge instead of being throttled far below its speed.
+    ("level0_slowdown_writes_trigger", "36", "20"),
+    // These count compressed bytes. The defaults would make one merge take a minute.
+    ("target_file_size_base", "25165824", "67108864"),
+    ("max_compaction_bytes", "50331648", "1677721600"),
 ];
 
+/// Is deleted with each batch of large values. That makes their tables in level 0 overlap, so RocksDB merges them together.
+pub(super) const LAST_KEY: &[u8] = &[u8::MAX];
+
+/// Level 0 is merged early if it has this many bytes, and more than this share of all the bytes of `base`.
+const UNCOMPRESSED_BYTES_MIN: usize = 1 << 20;
+const UNCOMPRESSED_SHARE_MAX: usize = 8;
+
+fn zstd_options() -> [(&'static str, &'static str); OPTIONS.len()] {
+    OPTIONS.map(|(name, zstd, _)| (name, zstd))
+}
+
 pub(super) fn with_zstd(mut options: Options) -> Options {
-    let text = ZSTD_OPTIONS.map(|(name, value)| format!("{name}={value}")).join(";");
+    let text = zstd_options().map(|(name, value)| format!("{name}={value}")).join(";");
     options.get_options_from_string(text).expect("RocksDB knows these options")
 }
 
@@ -28,6 +55,8 @@ pub(super) struct Compression {
     /// Whether format 4 has been written.
     is_allowed: AtomicBool,
     is_on: AtomicBool,
+    is_suspended: AtomicBool,
+    samples: Samples,
 }
 
 impl Compression {
@@ -43,11 +72,22 @@ impl Compression {
     }
 
     pub(super) fn new(is_on: bool) -> Compression {
-        Compression { is_allowed: is_on.into(), is_on: is_on.into() }
+        let (is_allowed, is_on) = (is_on.into(), is_on.into());
+        Compression { is_allowed, is_on, is_suspended: false.into(), samples: Samples::default() }
     }
 
     pub(super) fn is_on(&self) -> bool {
         self.is_on.load(Ordering::Acquire)
+    }
+
+    /// Whether merges use zstd now.
+    pub(super) fn is_active(&self) -> bool {
+        self.is_on() && !self.is_suspended.load(Ordering::Acquire)
+    }
+
+    /// Whether new large values are worth a [`LAST_KEY`].
+    pub(super) fn is_gathering(&self) -> bool {
+        self.is_active() && self.samples.shrink()
     }
 
     /// The format record that has to end `batch`, if any.
@@ -71,13 +111,51 @@ impl Compression {
 
     pub(super) fn turn_on(&self, db: &DB) {
         fail::fail_point!("compression::allowed");
-        if let Err(error) = db.set_options_cf(handle(db, Family::Base), &ZSTD_OPTIONS) {
+        if let Err(error) = db.set_options_cf(handle(db, Family::Base), &zstd_options()) {
             tracing::warn!(%error, "engine: failed to turn on compression; the next flush tries again");
             return;
         }
         fail::fail_point!("compression::on");
         self.is_on.store(true, Ordering::Release);
     }
+
+    /// Takes the large values that a batch puts into `base`, and returns whether [`Compression::adapt`] should run.
+    pub(super) fn observe(&self, values: &[&[u8]]) -> bool {
+        self.is_on() && self.samples.add(values) && self.samples.shrink() != self.is_active()
+    }
+
+    /// Suspends or resumes zstd. Stored values that have shrunk keep it active, because a merge would inflate them.
+    pub(super) fn adapt(&self, db: &DB) {
+        let is_wanted = self.samples.shrink() || have_tables_shrunk(db).unwrap_or(true);
+        if is_wanted == self.is_active() {
+            return;
+        }
+        let options = OPTIONS.map(|(name, zstd, lz4)| (name, if is_wanted { zstd } else { lz4 }));
+        // RocksDB takes the options even if it then fails to write their file, which no start reads.
+        if let Err(error) = db.set_options_cf(handle(db, Family::Base), &options) {
+            tracing::warn!(%error, "engine: failed to record a change of compression");
+        }
+        self.is_suspended.store(!is_wanted, Ordering::Release);
+        tracing::info!(zstd = is_wanted, "engine: changed the compression of large values");
+    }
+
+    /// Whether level 0 takes enough of the disk to be merged before it is full.
+    pub(super) fn is_merge_due(&self, db: &DB) -> bool {
+        if !self.is_active() {
+            return false;
+        }
+        let files = db.live_files().unwrap_or_default();
+        let tables = || files.iter().filter(|file| file.column_family_name == Family::Base.name());
+        let waiting = tables().filter(|file| file.level == 0 && file.end_key.as_deref() == Some(LAST_KEY));
+        let (waiting, all): (usize, usize) = (waiting.map(|it| it.size).sum(), tables().map(|it| it.size).sum());
+        waiting >= UNCOMPRESSED_BYTES_MIN && waiting > all / UNCOMPRESSED_SHARE_MAX
+    }
+}
+
+fn have_tables_shrunk(db: &DB) -> Option<bool> {
+    let text = db.property_value_cf(handle(db, Family::Base), properties::AGGREGATED_TABLE_PROPERTIES).ok()??;
+    let number = |name| text.split("; ").find_map(|field| field.strip_prefix(name)?.parse().ok());
+    Some(shrinks(number("raw value size=")?, number("data block size=")?))
 }
 
 #[cfg(test)]

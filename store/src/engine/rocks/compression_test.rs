@@ -33,13 +33,28 @@ fn put_meta(engine: &RocksEngine, key: &'static [u8], value: &[u8]) {
     engine.write(batch).unwrap();
 }
 
-/// Flushes the rows from `first` on, and returns the bytes that they take.
-fn fill(engine: &RocksEngine, first: u32) -> u64 {
-    let (before, mut batch) = (engine.disk_bytes(), Batch::default());
+fn random_value(row: u32) -> Bytes {
+    let mut value = vec![0; VALUE_BYTES];
+    StdRng::seed_from_u64(u64::from(row) + 3).fill(&mut value[..]);
+    value.into()
+}
+
+fn write(engine: &RocksEngine, first: u32, value: fn(u32) -> Bytes) {
+    let mut batch = Batch::default();
     (first..first + ROWS).for_each(|row| batch.put(Family::Base, row.to_be_bytes().to_vec(), value(row)));
     engine.write(batch).unwrap();
+}
+
+/// Flushes the rows from `first` on.
+fn fill(engine: &RocksEngine, first: u32) {
+    write(engine, first, value);
     engine.flush().unwrap();
-    engine.disk_bytes().saturating_sub(before)
+    engine.compress_soon();
+}
+
+fn open_compressed(directory: &Path) -> RocksEngine {
+    put_meta(&open(directory), schema::META_FORMAT, schema::FORMAT_4);
+    open(directory)
 }
 
 fn assert_whole(engine: &RocksEngine, rows: u32) {
@@ -52,12 +67,18 @@ fn format(engine: &RocksEngine) -> Bytes {
     engine.get(Family::Meta, schema::META_FORMAT).unwrap().unwrap()
 }
 
-fn until_compressed(engine: &RocksEngine) {
+#[track_caller]
+fn until(engine: &RocksEngine, is_done: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
-    while engine.disk_bytes() > RAW_BYTES / 5 {
+    while !is_done() {
         assert!(Instant::now() < deadline, "the state still has {} bytes", engine.disk_bytes());
         std::thread::sleep(Duration::from_millis(10));
     }
+}
+
+#[track_caller]
+fn until_compressed(engine: &RocksEngine) {
+    until(engine, || engine.disk_bytes() < RAW_BYTES / 5);
 }
 
 #[test]
@@ -65,7 +86,7 @@ fn values_are_compressed_only_from_cluster_version_9_on_and_then_the_old_ones_to
     let directory = tempfile::tempdir().unwrap();
     let engine = open(directory.path());
     put_meta(&engine, CLUSTER_VERSION, &8_u32.to_be_bytes());
-    assert!(fill(&engine, 0) > RAW_BYTES);
+    fill(&engine, 0);
     engine.db.compact_range_cf(engine.family(Family::Base), None::<&[u8]>, None::<&[u8]>);
     drop(engine);
     let engine = open(directory.path());
@@ -77,7 +98,8 @@ fn values_are_compressed_only_from_cluster_version_9_on_and_then_the_old_ones_to
     let crashed = tempfile::tempdir().unwrap();
     let engine = open(&copy_as_crashed(directory.path(), &crashed.path().join("state")));
     assert_eq!(format(&engine), schema::FORMAT_4);
-    assert!(fill(&engine, ROWS) < RAW_BYTES / 5);
+    fill(&engine, ROWS);
+    until_compressed(&engine);
     assert_whole(&engine, 2 * ROWS);
 }
 
@@ -92,7 +114,47 @@ fn the_flush_that_makes_the_format_durable_is_not_compressed_yet() {
     engine.write(batch).unwrap();
     engine.flush().unwrap();
     assert!(engine.disk_bytes() > RAW_BYTES);
-    assert!(fill(&engine, ROWS) < RAW_BYTES / 5);
+    fill(&engine, ROWS);
+    until(&engine, || engine.disk_bytes() < RAW_BYTES + RAW_BYTES / 5);
+}
+
+#[test]
+fn flushed_tables_are_compressed_together_with_one_dictionary() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = open_compressed(directory.path());
+    for first in (0..4).map(|number| number * ROWS) {
+        write(&engine, first, value);
+        engine.db.flush_cf(engine.family(Family::Base)).unwrap();
+    }
+    assert!(engine.disk_bytes() > 4 * RAW_BYTES);
+    engine.db.set_options_cf(engine.family(Family::Base), &[("level0_file_num_compaction_trigger", "4")]).unwrap();
+    until_compressed(&engine);
+    let files = engine.db.live_files().unwrap();
+    assert_eq!(files.iter().filter(|file| file.column_family_name == Family::Base.name()).count(), 1);
+    assert_whole(&engine, 4 * ROWS);
+}
+
+#[test]
+fn zstd_is_suspended_only_while_nothing_shrinks() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = open_compressed(directory.path());
+    write(&engine, 2 * ROWS, random_value);
+    until(&engine, || !engine.compression.is_active());
+    engine.flush().unwrap();
+    assert!(!engine.compression.is_merge_due(&engine.db));
+
+    write(&engine, 3 * ROWS, value);
+    until(&engine, || engine.compression.is_active());
+    fill(&engine, 0);
+    until(&engine, || engine.disk_bytes() < RAW_BYTES + RAW_BYTES / 2);
+
+    drop(engine);
+    let engine = open(directory.path());
+    write(&engine, ROWS, random_value);
+    assert!(!engine.compression.samples.shrink());
+    engine.compression.adapt(&engine.db);
+    assert!(engine.compression.is_active(), "a merge would inflate the stored values");
+    assert_whole(&engine, ROWS);
 }
 
 #[test]

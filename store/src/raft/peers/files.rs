@@ -14,12 +14,12 @@ use tonic::{Code, Status};
 use super::client::Greeted;
 use super::patience::{Patience, state_bytes};
 use super::snapshot::SNAPSHOT_CHUNKS_MAX;
-use crate::engine::Engine;
-use crate::mvcc;
+use crate::engine::{Engine, Family, schema};
 use crate::raft::base::types::Vote;
 use crate::raft::base::wire;
 use crate::raft::storage::files::Checkpoint;
 use crate::raft::storage::state_dir::StateDir;
+use crate::{meta, mvcc};
 
 /// Space does not come back quickly, so a peer without it is not asked again at once.
 const NO_SPACE_PAUSE: Duration = Duration::from_secs(5);
@@ -39,10 +39,14 @@ pub(super) async fn send(
     applied_min: u64,
     state: Arc<StateDir>,
 ) -> Result<Option<Vote>, String> {
+    let engine = state.engine();
+    if is_ahead_of_cluster(&*engine) {
+        tracing::info!(target: "raft", peer, "the files have a newer format than the cluster version; sending rows");
+        return Ok(None);
+    }
     let (requests, outgoing) = mpsc::channel(SNAPSHOT_CHUNKS_MAX);
     let ((tell_offer, offered), (tell_held, held)) = (oneshot::channel(), oneshot::channel());
     let offer = FileOffer { vote: wire::encode_vote(vote), applied_min, files: Vec::new() };
-    let engine = state.engine();
     let state_bytes = state_bytes(Arc::clone(&engine)).await;
     // The thread owns the checkpoint, and removes it however this future ends.
     let reader = fairlead_task::spawn_blocking(move || read(&state, offer, &requests, tell_offer, held));
@@ -76,6 +80,13 @@ pub(super) async fn send(
     };
     tracing::warn!(target: "raft", peer, reason, "cannot send the snapshot as files; sending its rows");
     Ok(None)
+}
+
+/// A restored state has format 4 at any cluster version. With its files, a peer could not go back to an earlier release.
+fn is_ahead_of_cluster(engine: &dyn Engine) -> bool {
+    let record = |key| engine.get(Family::Meta, key).ok().flatten();
+    record(schema::META_FORMAT).is_some_and(|format| format == schema::FORMAT_4)
+        && !record(meta::CLUSTER_VERSION).is_some_and(|version| schema::has_format_4(&version))
 }
 
 /// They can be, while a long read keeps the files of compacted values.

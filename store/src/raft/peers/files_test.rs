@@ -11,7 +11,7 @@ use tonic::{Request, Response, Streaming};
 use tower::ServiceExt as _;
 
 use super::*;
-use crate::engine::{Batch, Family};
+use crate::engine::Batch;
 use crate::raft::base::types::Peer;
 use crate::raft::peers::{Contacts, Failure, Identity, InProcess, Incarnations, Peers, Way};
 
@@ -96,4 +96,24 @@ async fn a_transfer_that_is_dropped_with_its_term_removes_its_links() {
         incoming = is_sending => incoming,
     };
     until(Duration::ZERO, "the removal of the links", || !has_links(directory.path())).await;
+}
+
+#[tokio::test]
+async fn a_restored_state_is_sent_as_rows_until_the_cluster_version_has_its_format() {
+    for (version, is_offered) in [(8_u32, false), (9, true)] {
+        let (receiver, directory) = (Hung::default(), tempfile::tempdir().unwrap());
+        let mut batch = Batch::default();
+        batch.put(Family::Meta, schema::META_FORMAT, schema::FORMAT_4);
+        batch.put(Family::Meta, meta::CLUSTER_VERSION, version.to_be_bytes().to_vec());
+        StateDir::open(directory.path(), crate::rocks_engine()).unwrap().engine().write(batch).unwrap();
+        let offer = async {
+            while receiver.0.lock().unwrap().is_empty() {
+                tokio::time::sleep(Duration::from_millis(2)).await;
+            }
+        };
+        tokio::select! {
+            sent = send_to(receiver.clone(), directory.path()) => assert!(sent == Ok(None) && !is_offered, "{sent:?}"),
+            () = offer => assert!(is_offered),
+        }
+    }
 }

@@ -16,10 +16,11 @@ use openraft::RaftSnapshotBuilder;
 
 use super::state_dir::{Generation, StateDir};
 use crate::data_dir::INCOMING_PREFIX;
+use crate::engine::Family;
 use crate::metrics::{Disk, Metrics};
 use crate::raft::base::types::{SnapshotMeta, TypeConfig, log_id, term_of};
 use crate::raft::base::wire;
-use crate::snapshot_file::{self, AppliedId, Header};
+use crate::snapshot_file::{self, AppliedId, Header, Scope, Verified};
 use crate::{disk, engine, meta, simulated};
 
 type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotData>;
@@ -29,6 +30,9 @@ const EXPORT_BUFFER_BYTES: usize = 1 << 20;
 
 /// The pause before a flush that found the disk full is tried again.
 const NO_SPACE_PAUSE: Duration = Duration::from_secs(1);
+
+/// Pods take this many times as much in tables with LZ4 as in a snapshot file inside zstd.
+const LZ4_FACTOR: u64 = 4;
 
 /// A snapshot's content.
 pub(crate) enum SnapshotData {
@@ -174,21 +178,32 @@ impl Staging {
     pub(crate) async fn fill(mut self, state: Arc<StateDir>) -> io::Result<(SnapshotMeta, Generation)> {
         let (file, path) = (self.take_file()?, self.path);
         let filled = simulated::blocking(move || {
-            file.finish()?;
-            snapshot_file::verify_contents(&path).map_err(|error| match &error {
+            let file = file.finish()?;
+            let verified = snapshot_file::verify_scope(&path, Scope::ALL).map_err(|error| match &error {
                 snapshot_file::Error::File { source, .. } => {
                     io::Error::new(source.kind(), format!("{error}: {source}"))
                 }
                 _ => io::Error::other(error),
             })?;
+            disk::require_space(&file, state_bytes(&verified, file.metadata()?.len()), "the received snapshot")?;
             let generation = state.stage().map_err(io::Error::other)?;
-            let summary = snapshot_file::load_scope(&path, &**generation.engine(), snapshot_file::Scope::ALL)
-                .map_err(io::Error::other)?;
+            let engine = &**generation.engine();
+            if verified.is_compressed {
+                engine::start_compression(engine).map_err(io::Error::other)?;
+            }
+            let summary = snapshot_file::load_scope(&path, engine, Scope::ALL).map_err(io::Error::other)?;
             let meta = meta_of(&summary.header).map_err(io::Error::other)?;
             Ok((meta, generation))
         });
         filled.await.map_err(io::Error::other)?
     }
+}
+
+/// Estimates the disk that a state takes, whose snapshot file has `staged_bytes` inside zstd.
+fn state_bytes(verified: &Verified, staged_bytes: u64) -> u64 {
+    let families = verified.summary.families.iter();
+    let in_lz4 = families.filter(|it| it.family != Family::Base || !verified.is_compressed).map(|it| it.bytes);
+    in_lz4.sum::<u64>().clamp(staged_bytes, staged_bytes.saturating_mul(LZ4_FACTOR))
 }
 
 #[cfg(test)]

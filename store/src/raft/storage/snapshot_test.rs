@@ -90,7 +90,7 @@ impl<F: FnOnce()> Write for Interrupted<F> {
 }
 
 fn verify(file: impl Read + Seek) -> Result<Summary, snapshot_file::Error> {
-    snapshot_file::verify_input(Path::new("exported"), file, Scope::ALL)
+    snapshot_file::verify_input(Path::new("exported"), file, Scope::ALL).map(|verified| verified.summary)
 }
 
 #[test]
@@ -191,6 +191,62 @@ async fn received_rows_are_staged_compressed() {
     assert!(staging.path.metadata().unwrap().len() < file.len() as u64 / 100);
     let (_, generation) = staging.fill(Arc::clone(&follower.exporter.state)).await.unwrap();
     assert_eq!(mvcc::revision_of(&*generation.engine().snapshot()).unwrap(), 9);
+}
+
+/// A snapshot file of 6 MB of compacted values that only zstd can compress.
+fn rows_at(cluster_version: u32) -> Bytes {
+    let (mut leader, value) = (Member::new(in_memory()), rand::random_iter::<u8>().take(6_000).collect::<Bytes>());
+    let mut records = Batch::default();
+    let membership = crate::raft::restored_membership(0, [(1, vec!["http://m1:2380".to_owned()])].into());
+    records.put(Family::Meta, meta::MEMBERSHIP, membership);
+    records.put(Family::Meta, meta::CLUSTER_VERSION, cluster_version.to_be_bytes().to_vec());
+    let engine = leader.exporter.state.engine();
+    engine.write(records).unwrap();
+    (leader.mvcc, leader.writer) = Mvcc::open(engine, mvcc::Config::default()).unwrap();
+    let mut group = leader.writer.begin();
+    for number in 0..1_000 {
+        let put = pb::PutRequest { key: format!("k{number}").into(), value: value.clone(), ..Default::default() };
+        group.put(&put, &|_| true).unwrap().unwrap();
+    }
+    group.commit().unwrap();
+    leader.compact();
+    let mut file = Vec::new();
+    leader.exporter.export(&mut file).unwrap();
+    file.into()
+}
+
+#[test]
+fn received_rows_are_loaded_with_the_compression_of_their_cluster_version() {
+    for (version, format, sizes) in [(8, schema::FORMAT_3, 6_000_000..7_000_000), (9, schema::FORMAT_4, 0..600_000)] {
+        let (rows, follower) = (rows_at(version), Member::new(crate::engine::open::rocks_engine()));
+        let mut staging = Staging::create(&follower.exporter.folder).unwrap();
+        let (_, generation) = tokio::runtime::Runtime::new().unwrap().block_on(async {
+            staging.write(rows).await.unwrap();
+            staging.fill(Arc::clone(&follower.exporter.state)).await.unwrap()
+        });
+        let engine = generation.engine();
+        let deadline = std::time::Instant::now() + Duration::from_secs(60);
+        while !sizes.contains(&engine.disk_bytes()) {
+            assert!(std::time::Instant::now() < deadline, "{version}: {}", engine.disk_bytes());
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        assert_eq!(engine.get(Family::Meta, schema::META_FORMAT).unwrap().unwrap(), format);
+    }
+}
+
+#[test]
+fn received_rows_are_not_loaded_without_space() {
+    let rows = rows_at(8);
+    let simulation = std::thread::spawn(|| {
+        simulated::this_thread(1);
+        let follower = Member::new(in_memory());
+        let mut staging = Staging::create(&follower.exporter.folder).unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        runtime.block_on(staging.write(rows)).unwrap();
+        simulated::with_full_disk(|| runtime.block_on(staging.fill(Arc::clone(&follower.exporter.state))).map(drop))
+    });
+    let error = simulation.join().unwrap().unwrap_err();
+    assert!(error.to_string().contains("no space left for the received snapshot: it needs"), "{error}");
 }
 
 #[test]
