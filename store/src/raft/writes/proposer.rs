@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::Writes;
 use super::resend::{Place, Sender};
 use super::rules::{self, Submitted};
-use super::window::{Distance, Window};
+use super::window::{Distance, Window, gathering};
 use crate::apply::batches::{self, Tracked};
 use crate::apply::{HEADER_BYTES, Proposal, Reply, encode_header};
 use crate::metrics::Server;
@@ -107,6 +107,26 @@ impl Queue {
         }
     }
 
+    /// The commands of the next entry, or `None` if it is full.
+    fn open_commands(&self) -> Option<usize> {
+        match self.packs.lock().expect("no holder panics").waiting.front() {
+            Some(pack) => (pack.entry.len() < ENTRY_BYTES_MAX).then_some(pack.waiters.len()),
+            None => Some(0),
+        }
+    }
+
+    /// Waits until the next entry has `commands` or is full, but not beyond `deadline`.
+    async fn gather(&self, commands: usize, deadline: Instant) {
+        let gathered = async {
+            while self.open_commands().is_some_and(|open| open < commands) {
+                self.filled.notified().await;
+            }
+        };
+        if deadline > Instant::now() {
+            tokio::time::timeout_at(deadline, gathered).await.ok();
+        }
+    }
+
     fn release(&self, bytes: usize) {
         self.packs.lock().expect("no holder panics").bytes -= bytes;
     }
@@ -143,6 +163,7 @@ pub(crate) async fn run(writes: Arc<Writes>, shutdown: CancellationToken) {
     let (writes, sender) = (&*writes, Sender::default());
     let (mut window, mut in_flight) = (Window::default(), FuturesUnordered::new());
     let (mut batch, mut last_sent) = (0, Instant::now());
+    let mut wanted = None;
     let mut stopped = std::pin::pin!(shutdown.cancelled());
     loop {
         let pause = window.pause(&|| distance(writes, &sender).unwrap_or_default());
@@ -150,17 +171,24 @@ pub(crate) async fn run(writes: Arc<Writes>, shutdown: CancellationToken) {
             if let Some(due) = pause.map(|pause| last_sent + pause).filter(|due| *due > Instant::now()) {
                 tokio::time::sleep_until(due).await;
             }
+            if let Some((commands, deadline)) = wanted {
+                writes.queue.gather(commands, deadline).await;
+            }
             writes.queue.next().await
         };
         tokio::select! {
             biased;
             () = &mut stopped => return,
-            Some((bytes, took)) = in_flight.next() => {
+            Some((bytes, commands, took)) = in_flight.next() => {
                 window.ended(bytes, took);
                 writes.queue.release(bytes);
+                let waiting = writes.queue.open_commands().filter(|_| pause.is_none() && in_flight.is_empty());
+                let more = waiting.zip(gathering(commands, took));
+                wanted = more.map(|(waiting, (more, wait))| (waiting + more, Instant::now() + wait));
             }
             pack = next, if pause.is_some() => {
-                let bytes = pack.entry.len() - HEADER_BYTES;
+                let (bytes, commands) = (pack.entry.len() - HEADER_BYTES, pack.waiters.len());
+                wanted = None;
                 if pack.waiters.iter().all(Waiter::is_closed) {
                     writes.queue.release(bytes);
                     continue;
@@ -170,7 +198,7 @@ pub(crate) async fn run(writes: Arc<Writes>, shutdown: CancellationToken) {
                 let place = sender.place(batch);
                 in_flight.push(async move {
                     propose(writes, place, pack).await;
-                    (bytes, last_sent.elapsed())
+                    (bytes, commands, last_sent.elapsed())
                 });
             }
         }
@@ -212,5 +240,35 @@ async fn propose(writes: &Writes, place: Place<'_>, mut pack: Pack) {
         Ok(Submitted::Covered) => writes.replica.answers.refuse(batch, &Unserved::Timeout),
         // The clients' own deadlines are no later than this one.
         Err(_) => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use fairlead_proto::served::etcdserverpb as pb;
+
+    use super::*;
+    use crate::apply::Command;
+
+    #[tokio::test(start_paused = true)]
+    async fn gathering_ends_with_enough_commands_a_full_entry_or_the_deadline() {
+        let ms = Duration::from_millis;
+        for (commands, value_bytes, took) in [(3, 1, 30), (3, ENTRY_BYTES_MAX, 10), (9, 1, 55)] {
+            let (queue, begun) = (Queue::new(INFLIGHT_BYTES_MAX), Instant::now());
+            let put = Command::Put(pb::PutRequest { value: vec![0; value_bytes].into(), ..Default::default() });
+            let put = Proposal::Command(put);
+            let clients = async {
+                loop {
+                    tokio::time::sleep(ms(10)).await;
+                    queue.push(&put, &Trace::default()).unwrap();
+                }
+            };
+            tokio::select! {
+                () = queue.gather(commands, begun + ms(55)) => assert_eq!(begun.elapsed(), ms(took)),
+                () = clients => {}
+            }
+        }
     }
 }

@@ -18,6 +18,18 @@ const DISTANT_ROUND_TRIP_MIN: Duration = Duration::from_millis(2);
 /// The commit time is the shortest of so many, so that a stall is soon forgotten.
 const COMMIT_SAMPLES: usize = 8;
 
+/// A smaller batch shows too little load to wait for its clients.
+const GATHERED_COMMANDS_MIN: usize = 4;
+/// The longest wait for them. It is also at most half of the commit time.
+const GATHERING_MAX: Duration = Duration::from_millis(2);
+
+/// For how many more commands, and for how long, the next batch waits after one of `commands` has ended.
+///
+/// Clients with one request at a time otherwise split into two groups that take turns, which doubles the number of batches.
+pub(super) fn gathering(commands: usize, took: Duration) -> Option<(usize, Duration)> {
+    (commands >= GATHERED_COMMANDS_MIN).then(|| (commands * 3 / 4, (took / 2).min(GATHERING_MAX)))
+}
+
 /// The round trips that a batch needs.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Distance {
@@ -75,6 +87,13 @@ impl Window {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_busy_member_gathers_and_never_for_long() {
+        let ms = Duration::from_millis;
+        let gathered = [(3, 2), (20, 2), (20, 5_000)].map(|(commands, took)| gathering(commands, ms(took)));
+        assert_eq!(gathered, [None, Some((15, ms(1))), Some((15, ms(2)))]);
+    }
 
     #[test]
     fn further_batches_go_only_over_a_long_link() {
