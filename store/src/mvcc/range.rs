@@ -15,6 +15,7 @@ use fairlead_proto::served::etcdserverpb::range_request::{SortOrder, SortTarget}
 use super::error::Error;
 use super::key_range::KeyRange;
 use super::live::{Live, Parts, RECORDS_TOGETHER_MAX};
+use super::postponed::{Postponed, Split};
 use super::record::KeyValue;
 use super::revision::Revision;
 use super::rows::{Kept, Rows};
@@ -77,6 +78,13 @@ pub(crate) fn spliced(live: &dyn Live, r: &pb::RangeRequest, at: i64) -> Result<
     Ok(Spliced { pieces: rows.into_pieces(), more, count })
 }
 
+/// Like [`spliced`], but the last records may still have to be read.
+pub(crate) fn begin_spliced(live: &dyn Live, r: &pb::RangeRequest, at: i64) -> Result<(Spliced, Postponed), Error> {
+    let mut split = Split::default();
+    let (more, count) = collect(live, r, at, &mut split)?;
+    Ok((Spliced { pieces: split.read.into_pieces(), more, count }, split.postponed))
+}
+
 /// Puts the records of `r` at revision `at` into `kept`; says whether more were left out, and how many keys there are.
 fn collect(live: &dyn Live, r: &pb::RangeRequest, at: i64, kept: &mut impl Kept) -> Result<(bool, i64), Error> {
     let keys = KeyRange::new(&r.key, &r.range_end);
@@ -127,6 +135,7 @@ fn in_key_order(
         match row.is_enough(!keys_only) {
             true if waiting.rows.is_empty() => keep(kept, row.kv)?,
             true => waiting.rows.push(Some(Bytes::copy_from_slice(row.kv))),
+            false if !keys_only && waiting.rows.is_empty() && kept.postpone(&row) => {}
             false => {
                 waiting.rows.push(None);
                 waiting.missing.push(row.revision);

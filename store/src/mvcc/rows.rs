@@ -8,19 +8,30 @@ use bytes::{BufMut, Bytes, BytesMut};
 use fairlead_proto::encoded;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
+use super::live::Row;
+
 /// Bytes of a piece: several of HTTP/2's frames, and few enough that the allocator keeps them for the next answer.
 const PIECE_BYTES: usize = 128 << 10;
 
 /// The number of `kvs` in `etcdserverpb.RangeResponse`.
 const KVS_TAG: u32 = 2;
 
+/// The length of a record in wire form.
+pub(super) fn framed_bytes(record_bytes: usize) -> usize {
+    1 + encoded_len_varint(record_bytes as u64) + record_bytes
+}
+
 /// Where a scan puts the records that it finds.
 pub(super) trait Kept {
     /// Adds a record.
     fn push(&mut self, kv: &[u8]);
+    /// Adds a row whose value has not been read, if that can be done later.
+    fn postpone(&mut self, _row: &Row<'_>) -> bool {
+        false
+    }
     /// How many there are.
     fn count(&self) -> usize;
-    /// The newest one.
+    /// The newest one. It may lack its value.
     fn last(&self) -> Option<&[u8]>;
 }
 
@@ -49,6 +60,11 @@ pub(super) struct Rows {
 }
 
 impl Rows {
+    /// Removes the pieces that take no more records.
+    pub(super) fn take_full(&mut self) -> impl Iterator<Item = Bytes> {
+        self.full.drain(..)
+    }
+
     /// The pieces, in order.
     pub(super) fn into_pieces(mut self) -> Vec<Bytes> {
         self.full.push(self.piece.freeze());
@@ -58,7 +74,7 @@ impl Rows {
 
 impl Kept for Rows {
     fn push(&mut self, kv: &[u8]) {
-        let framed = 1 + encoded_len_varint(kv.len() as u64) + kv.len();
+        let framed = framed_bytes(kv.len());
         if self.piece.capacity() - self.piece.len() < framed {
             let next = BytesMut::with_capacity(PIECE_BYTES.max(framed));
             let piece = std::mem::replace(&mut self.piece, next).freeze();

@@ -25,6 +25,7 @@ use super::key_range::KeyRange;
 use super::key_row::{Grave, read_grave, read_latest};
 use super::live::{Live, Row, VisitRow, stop_at_error};
 use super::lookup::rows_at;
+use super::postponed::Postponed;
 use super::range::{self, Ranged, Spliced};
 use super::record::{KeyValue, kv_offset};
 use super::revision::{Compaction, Revision, State};
@@ -115,6 +116,12 @@ impl<'a> View<'a> {
     pub fn range_spliced(&self, r: &pb::RangeRequest) -> Result<Spliced, Error> {
         self.sound()?;
         range::spliced(self, r, range::revision_of(self, r.revision)?)
+    }
+
+    /// As [`range_spliced`](View::range_spliced), but returns before it has read most of the large values.
+    pub(crate) fn begin_range(&self, r: &pb::RangeRequest) -> Result<(Spliced, Postponed), Error> {
+        self.sound()?;
+        range::begin_spliced(self, r, range::revision_of(self, r.revision)?)
     }
 
     /// Answers a transaction without writes. Headers within are filled, the outer one is not.

@@ -143,7 +143,7 @@ struct Shared {
     parts: Parts,
     extras: Extras,
     log: Box<dyn Replicate>,
-    reads_large: Semaphore,
+    reads_large: Arc<Semaphore>,
     raising_no_space: Mutex<()>,
     tasks: TaskTracker,
     /// Until when serializable reads are held; `None`: they are not.
@@ -186,7 +186,7 @@ impl Context {
                 parts,
                 extras,
                 log,
-                reads_large,
+                reads_large: Arc::new(reads_large),
                 raising_no_space,
                 tasks,
                 held_until,
@@ -324,10 +324,10 @@ impl Context {
         if !large {
             return Ok(self.mvcc.read(f));
         }
-        let _turn = self.shared.reads_large.acquire().await.map_err(|_| STOPPED)?;
+        let turn = Arc::clone(&self.shared.reads_large).acquire_owned().await.map_err(|_| STOPPED)?;
         let mvcc = self.mvcc.clone();
         let read = simulated::blocking(move || {
-            let _open = open;
+            let _held = (open, turn);
             mvcc.read(f)
         });
         read.await.map_err(|error| if error.is_panic() { Status::internal("a read panicked") } else { STOPPED.into() })

@@ -13,6 +13,7 @@ use futures::stream::BoxStream;
 use pb::kv_server::Kv;
 use pb::range_request::{SortOrder, SortTarget};
 use pb::request_op::Request as Op;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
@@ -21,7 +22,7 @@ use super::range_stream::{self, Chunks};
 use super::status::{NOT_SUPPORTED_FOR_LEARNER, STOPPED};
 use super::{Context, spliced, validate};
 use crate::apply::{Applied, Command, Outcome};
-use crate::mvcc::Ranged;
+use crate::mvcc::{Ranged, Spliced};
 use crate::quota;
 use crate::raft::Trace;
 
@@ -57,11 +58,8 @@ impl KvService {
         phases.enter(Phase::Read);
         let begun = Instant::now();
         let ranged = if is_large(&r) {
-            let read = self.ctx.read_as_caller(true, move |view, access| {
-                access.read(&r.key, &r.range_end)?;
-                Ok((view.revision(), view.range_spliced(&r)?))
-            });
-            read.await.and_then(|(revision, ranged)| spliced::range(self.ctx.header(revision), ranged))
+            let begun = self.begin_large_range(r).await;
+            begun.and_then(|(revision, ranged, rest)| spliced::range(self.ctx.header(revision), ranged, rest))
         } else {
             let answer = |(revision, ranged): (i64, Ranged)| pb::RangeResponse {
                 header: Some(self.ctx.header(revision)),
@@ -73,6 +71,29 @@ impl KvService {
         };
         self.ctx.durations().read(ranged.is_ok(), begun.elapsed());
         ranged
+    }
+
+    /// Returns as soon as the length of the response is known. The read then goes on, at its own pace and not the client's.
+    async fn begin_large_range(&self, r: pb::RangeRequest) -> Result<(i64, Spliced, Option<spliced::Rest>), Status> {
+        let (tell, told) = oneshot::channel();
+        let read = self.ctx.read_as_caller(true, move |view, access| {
+            access.read(&r.key, &r.range_end)?;
+            let (ranged, postponed) = view.begin_range(&r)?;
+            if postponed.bytes() == 0 {
+                return Ok(Some((view.revision(), ranged, None)));
+            }
+            let (rest, read_rest) = spliced::rest(postponed);
+            if tell.send((view.revision(), ranged, Some(rest))).is_ok() {
+                read_rest(view);
+            }
+            Ok(None)
+        });
+        tokio::select! {
+            biased;
+            Ok(begun) = told => Ok(begun),
+            Some(ended) = async { read.await.transpose() } => ended,
+            else => Err(STOPPED.into()),
+        }
     }
 
     async fn read_txn(&self, r: pb::TxnRequest, phases: &mut Phases) -> Result<pb::TxnResponse, Status> {

@@ -1,12 +1,15 @@
-//! The switch to zstd, which the start of a lone member on an earlier release's directory makes.
+//! Values in zstd, and the switch to it, which the start of a lone member on an earlier release's directory makes.
 
 use std::process::Stdio;
 use std::time::Duration;
 
+use fairlead_etcd_client::kv;
+use fairlead_proto::etcd::etcdserverpb::CompactionRequest;
 use fairlead_store::engine::rocks::RocksEngine;
 use fairlead_store::engine::{Engine as _, Family, schema};
 
 use super::member::free_ports;
+use super::node::eventually;
 use super::released::{expected, start, state, unpack};
 
 #[tokio::test]
@@ -29,4 +32,28 @@ async fn a_crash_at_each_step_of_the_switch_loses_nothing() {
         member.logged("ready to serve client requests").await;
         assert_eq!(state(&client).await, expected.state, "{step}");
     }
+}
+
+#[tokio::test]
+async fn a_list_of_compressed_values_arrives_whole() {
+    let directory = tempfile::tempdir().unwrap();
+    let peer = format!("--listen-peer-urls=http://127.0.0.1:{}", free_ports().1);
+    let (mut member, client) = start(directory.path(), &[peer.as_str(), "--data-dir=data"]);
+    member.logged("ready to serve client requests").await;
+    let shared: Vec<u8> = rand::random_iter().take(6_000).collect();
+    let expected: Vec<_> =
+        (0..600_u32).map(|n| (format!("/{n:03}"), [&shared, &n.to_be_bytes()[..]].concat())).collect();
+    for (key, value) in expected.clone() {
+        client.put(kv::put(key, value)).await.unwrap();
+    }
+    client.compact(CompactionRequest { revision: 601, physical: true }).await.unwrap();
+    let tables = || {
+        let files = directory.path().join("data/member/state/gen-0000000001").read_dir().unwrap().flatten();
+        let tables = files.filter(|file| file.path().extension().is_some_and(|it| it == "sst"));
+        tables.map(|file| file.metadata().map_or(0, |it| it.len())).sum::<u64>()
+    };
+    assert!(eventually(async || tables() < 500_000).await, "3.6 MB of values take {} bytes", tables());
+    let listed = client.range(kv::prefix("/")).await.unwrap();
+    let expected = expected.iter().map(|(key, value)| (key.as_bytes(), &value[..]));
+    assert!(listed.kvs.iter().map(|kv| (&kv.key[..], &kv.value[..])).eq(expected));
 }

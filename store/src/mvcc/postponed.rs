@@ -1,0 +1,191 @@
+//! The end of a large range response, whose values are read while its beginning is already being sent.
+//!
+//! A message starts with its length. A key's row has the length of its record, so that is known before any large value is read.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+use super::compact::base_row;
+use super::error::Error;
+use super::live::{Live, Parts, RECORDS_TOGETHER_MAX, Row};
+use super::revision::Revision;
+use super::rows::{Kept, Rows, framed_bytes};
+use super::view::View;
+use crate::engine::Family;
+
+/// So much of a response is read before anything is postponed. A small one is quicker in one go.
+const EAGER_BYTES: usize = 1 << 20;
+
+enum Record {
+    Read(Bytes),
+    Apart { revision: Revision, bytes: usize },
+}
+
+/// Records that follow those that have been read.
+#[derive(Default)]
+pub(crate) struct Postponed {
+    records: Vec<Record>,
+    /// Their length in wire form.
+    bytes: usize,
+}
+
+impl Postponed {
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The most pieces that [`Postponed::read`] sends.
+    pub(crate) fn pieces_max(&self) -> usize {
+        self.records.len()
+    }
+
+    /// Sends the records in wire form, unless `send` stops it. `view` is the one that listed them.
+    pub(crate) fn read(self, view: &View<'_>, send: &mut dyn FnMut(Bytes) -> ControlFlow<()>) -> Result<(), Error> {
+        let mut rows = Rows::default();
+        for records in self.records.chunks(RECORDS_TOGETHER_MAX) {
+            let apart = records.iter().filter_map(|record| match record {
+                Record::Read(_) => None,
+                Record::Apart { revision, .. } => Some(*revision),
+            });
+            let mut fetched = view.records(&apart.collect::<Vec<_>>())?.into_iter();
+            for record in records {
+                match record {
+                    Record::Read(kv) => rows.push(kv),
+                    Record::Apart { revision, bytes } => {
+                        let kv = fetched.next().filter(|kv| kv.len() == *bytes);
+                        rows.push(&kv.ok_or_else(|| Error::undecodable(Family::Base, &base_row(*revision)))?);
+                    }
+                }
+            }
+            if rows.take_full().try_for_each(&mut *send).is_break() {
+                return Ok(());
+            }
+        }
+        let _stopped = rows.into_pieces().into_iter().filter(|piece| !piece.is_empty()).try_for_each(send);
+        Ok(())
+    }
+}
+
+/// Collects a response, and postpones the large values after its first [`EAGER_BYTES`].
+#[derive(Default)]
+pub(super) struct Split {
+    pub(super) read: Rows,
+    pub(super) postponed: Postponed,
+    read_bytes: usize,
+    /// The newest postponed record, perhaps without its value.
+    last: Vec<u8>,
+}
+
+impl Split {
+    fn add(&mut self, record: Record, kv: &[u8], bytes: usize) {
+        self.postponed.records.push(record);
+        self.postponed.bytes += framed_bytes(bytes);
+        self.last.clear();
+        self.last.extend_from_slice(kv);
+    }
+}
+
+impl Kept for Split {
+    fn push(&mut self, kv: &[u8]) {
+        if self.postponed.records.is_empty() {
+            self.read_bytes += kv.len();
+            self.read.push(kv);
+        } else {
+            self.add(Record::Read(Bytes::copy_from_slice(kv)), kv, kv.len());
+        }
+    }
+
+    fn postpone(&mut self, row: &Row<'_>) -> bool {
+        match row.parts {
+            Parts::NoValue { record_bytes: bytes } if self.read_bytes >= EAGER_BYTES => {
+                self.add(Record::Apart { revision: row.revision, bytes }, row.kv, bytes);
+                true
+            }
+            _ => false,
+        }
+    }
+
+    fn count(&self) -> usize {
+        self.read.count() + self.postponed.records.len()
+    }
+
+    fn last(&self) -> Option<&[u8]> {
+        if self.postponed.records.is_empty() { self.read.last() } else { Some(&self.last) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use fairlead_proto::served::etcdserverpb as pb;
+    use fairlead_proto::served::etcdserverpb::range_request::SortOrder;
+
+    use super::*;
+    use crate::engine::mem::MemEngine;
+    use crate::engine::{Batch, Engine, schema};
+    use crate::mvcc::{Config, Mvcc};
+
+    /// 600 keys of about 6 kB, with small ones among them. Some have changed after the returned revision.
+    fn store() -> (Arc<MemEngine>, Mvcc, i64) {
+        let (engine, mut stamp) = (Arc::new(MemEngine::new()), Batch::default());
+        stamp.put(Family::Meta, schema::META_FORMAT, schema::FORMAT_3);
+        engine.write(stamp).unwrap();
+        let (mvcc, mut writer) = Mvcc::open(engine.clone(), Config::default()).unwrap();
+        let mut group = writer.begin();
+        for (turn, key) in (0..600).chain((0..600).step_by(97)).enumerate() {
+            let value = vec![turn as u8; if turn % 7 == 3 { 10 } else { 6_000 + turn }].into();
+            let put = pb::PutRequest { key: format!("k{key:03}").into(), value, ..Default::default() };
+            group.put(&put, &|_| true).unwrap().unwrap();
+        }
+        group.commit().unwrap();
+        (engine, mvcc, 601)
+    }
+
+    fn all() -> pb::RangeRequest {
+        pb::RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
+    }
+
+    #[test]
+    fn a_response_in_two_parts_equals_the_whole_one() {
+        let (_, mvcc, old) = store();
+        for (request, is_split) in [
+            (all(), true),
+            (pb::RangeRequest { revision: old, ..all() }, true),
+            (pb::RangeRequest { limit: 500, ..all() }, true),
+            (pb::RangeRequest { limit: 501, revision: old, ..all() }, true),
+            (pb::RangeRequest { limit: 500, sort_order: SortOrder::Descend as i32, ..all() }, true),
+            (pb::RangeRequest { limit: 100, ..all() }, false),
+            (pb::RangeRequest { keys_only: true, revision: old, ..all() }, false),
+        ] {
+            mvcc.read(|view| {
+                let (mut begun, postponed) = view.begin_range(&request).unwrap();
+                let (bytes, pieces_max, mut rest) = (postponed.bytes(), postponed.pieces_max(), Vec::new());
+                let mut send = |piece| {
+                    rest.push(piece);
+                    ControlFlow::Continue(())
+                };
+                postponed.read(view, &mut send).unwrap();
+                assert!(rest.concat().len() == bytes && rest.len() <= pieces_max && (bytes > 0) == is_split);
+                begun.pieces.extend(rest);
+                let whole = view.range_spliced(&request).unwrap();
+                assert!(begun.pieces.concat() == whole.pieces.concat(), "{request:?}");
+                assert_eq!((begun.more, begun.count), (whole.more, 600));
+            });
+        }
+    }
+
+    #[test]
+    fn a_missing_value_fails_the_rest_and_a_client_that_has_left_stops_it() {
+        let (engine, mvcc, _) = store();
+        let mut damage = Batch::default();
+        damage.delete(Family::History, schema::revision(500, 0).to_vec());
+        engine.write(damage).unwrap();
+        mvcc.read(|view| {
+            for (flow, is_ok) in [(ControlFlow::Continue(()), false), (ControlFlow::Break(()), true)] {
+                assert_eq!(view.begin_range(&all()).unwrap().1.read(view, &mut |_| flow).is_ok(), is_ok);
+            }
+        });
+    }
+}
