@@ -10,14 +10,14 @@ use pb::request_op::Request;
 /// The quota where the flag is 0: etcd's default.
 pub const DEFAULT_BYTES: i64 = 2 * 1024 * 1024 * 1024;
 
-/// The largest size at which `make large` tests three members. A higher quota gets one warning, and is no error.
-pub const SUGGESTED_BYTES_MAX: i64 = 9_000_000_000;
+/// The largest size at which `make large` tests a member. A higher quota gets one warning, and is no error.
+pub const SUGGESTED_BYTES_MAX: i64 = 100_000_000_000;
 
 pub(crate) fn warn_if_untested(bytes: i64) {
     if bytes > SUGGESTED_BYTES_MAX {
         tracing::warn!(
             "quota-size-bytes" = bytes,
-            "the quota is above the largest tested size, which is 9 GB with three members; see docs/store/sizing.md"
+            "the quota is above the largest tested size, which is 100 GB; see docs/store/sizing.md"
         );
     }
 }

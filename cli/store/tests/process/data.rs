@@ -179,7 +179,7 @@ async fn garbage_on_both_ports_disturbs_nobody() {
 
 #[tokio::test]
 async fn only_a_quota_above_the_tested_size_gets_a_warning() {
-    for (quota, is_warned_of) in [("9000000000", false), ("9000000001", true)] {
+    for (quota, is_warned_of) in [("100000000000", false), ("100000000001", true)] {
         let mut node = crate::node::Node::new("http", &format!("--quota-backend-bytes={quota}"));
         node.start().await;
         assert_eq!(node.log().contains("the quota is above the largest tested size"), is_warned_of);

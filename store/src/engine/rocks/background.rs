@@ -28,13 +28,17 @@ pub(super) enum Work {
     Flush,
     /// Merge level 0 of `base`, which is not compressed, if it has enough.
     Compress,
-    /// Suspend or resume zstd.
+    /// Choose when values get zstd.
     AdaptCompression,
+}
+
+fn background_errors(db: &DB) -> u64 {
+    db.property_int_value(properties::BACKGROUND_ERRORS).ok().flatten().unwrap_or(0)
 }
 
 /// Fails with the background error that has stopped the database, if any.
 pub(super) fn check_running(db: &DB) -> Result<(), rocksdb::Error> {
-    if db.property_int_value(properties::BACKGROUND_ERRORS).ok().flatten().unwrap_or(0) == 0 {
+    if background_errors(db) == 0 {
         return Ok(());
     }
     // The counter never goes down; whether the error still stands is what an empty write says.
@@ -72,6 +76,31 @@ pub(super) fn drop_files(db: &DB, wish: &Wish) -> Result<(), Error> {
     db.delete_file_in_range_cf(handle(db, wish.family), &wish.from, &wish.to).map_err(|e| error("file deletion", e))
 }
 
+/// Compacts all of `base`, after the switch to zstd if that is due.
+fn rewrite(db: &DB, compression: &Compression, compact: &dyn Fn(BottommostLevelCompaction)) -> Result<(), String> {
+    check_running(db)?;
+    if compression.is_due() {
+        flush(db, compression)?;
+    }
+    compression.adapt(db);
+    let bytes = || db.property_int_value_cf(handle(db, Family::Base), properties::LIVE_SST_FILES_SIZE).ok().flatten();
+    let (before, errors) = (bytes(), background_errors(db));
+    compact(if compression.is_active() {
+        BottommostLevelCompaction::ForceOptimized
+    } else {
+        BottommostLevelCompaction::IfHaveCompactionFilter
+    });
+    check_running(db)?;
+    // A compaction returns no status, and one without space does not stop the database.
+    if background_errors(db) > errors {
+        return Err("a compaction has failed, perhaps for lack of space".to_owned());
+    }
+    if before > Some(0) {
+        tracing::info!(before, after = bytes(), "engine: the rewrite of the large values has ended");
+    }
+    Ok(())
+}
+
 pub(super) fn compact_on_wish(db: &DB, wishes: &Receiver<Wish>, garbage: &Garbage, compression: &Compression) {
     while let Ok(wish) = wishes.recv() {
         let compact = |last_level| {
@@ -83,31 +112,13 @@ pub(super) fn compact_on_wish(db: &DB, wishes: &Receiver<Wish>, garbage: &Garbag
         match wish.work {
             // Tables that are in the last level already may have an older compression, and small ones a dictionary each.
             Work::Compact if wish.family == Family::Base => {
-                let rewrite = || {
-                    check_running(db)?;
-                    if compression.is_due() {
-                        flush(db, compression)?;
-                    }
-                    compact(if compression.is_active() {
-                        BottommostLevelCompaction::ForceOptimized
-                    } else {
-                        BottommostLevelCompaction::IfHaveCompactionFilter
-                    });
-                    check_running(db)
-                };
-                let bytes = || db.property_int_value_cf(handle(db, Family::Base), properties::LIVE_SST_FILES_SIZE);
-                match (bytes(), rewrite(), bytes()) {
-                    (_, Err(error), _) => {
-                        tracing::warn!(%error, "engine: cannot rewrite the large values; defragment later");
-                    }
-                    (Ok(Some(before @ 1..)), _, Ok(Some(after))) => {
-                        tracing::info!(before, after, "engine: the rewrite of the large values has ended");
-                    }
-                    _ => {}
+                if let Err(error) = rewrite(db, compression, &compact) {
+                    tracing::warn!(error, "engine: cannot rewrite the large values; defragment later");
                 }
             }
             Work::Compact => compact(BottommostLevelCompaction::IfHaveCompactionFilter),
             Work::Compress => {
+                compression.adapt(db);
                 if compression.is_merge_due(db) && check_running(db).is_ok() {
                     compact(BottommostLevelCompaction::IfHaveCompactionFilter);
                 }

@@ -3,12 +3,11 @@
 //! Earlier releases cannot read zstd, and tell so only by the format record. So no such table is written before that record is
 //! durable, and the record never falls again. Each table names its own compression, so a state may have both.
 //!
-//! A flush does not compress, because apply may be waiting for it. RocksDB does when it merges level 0, which gives tables that
-//! are large enough for a dictionary each. If neither new values nor stored ones shrink, as in a cluster that encrypts all its
-//! objects, zstd is suspended, and tables are written as before the switch.
+//! After the switch, the [`Mode`] follows the values and the disk. It is not recorded, and changes only speed and size.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
 
 use rocksdb::{DB, Options, properties};
 
@@ -16,9 +15,23 @@ use super::handle;
 use super::samples::{Samples, shrinks};
 use crate::engine::{Batch, Family, Op, schema};
 
+/// When large values get zstd.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mode {
+    /// When level 0 is merged. That delays no flush, which apply may be waiting for, and gives tables that are large enough for a
+    /// dictionary each. Until then the values are not compressed at all: LZ4 would have to use a dictionary too, which is slow.
+    AtMerge,
+    /// At once, because the disk has no room for an uncompressed level 0.
+    AtFlush,
+    /// Never, because they do not shrink, as in a cluster that encrypts all its objects.
+    Suspended,
+}
+
+/// The free space that [`Mode::AtMerge`] needs: level 0 has at most 36 tables of 16 MiB, and its merge takes room too.
+const FREE_BYTES_MIN: u64 = 1 << 30;
+
 /// Each option of `base`, its value for zstd, and that of [`family_options`](super::options::family_options).
-const OPTIONS: [(&str, &str, &str); 7] = [
-    ("compression_per_level", "kNoCompression:kZSTD", "kLZ4Compression"),
+const OPTIONS: [(&str, &str, &str); 6] = [
     // A block holds about one large value, so what values share is found only through the dictionary that each table trains.
     (
         "compression_opts",
@@ -42,12 +55,20 @@ pub(super) const LAST_KEY: &[u8] = &[u8::MAX];
 const UNCOMPRESSED_BYTES_MIN: usize = 1 << 20;
 const UNCOMPRESSED_SHARE_MAX: usize = 8;
 
-fn zstd_options() -> [(&'static str, &'static str); OPTIONS.len()] {
-    OPTIONS.map(|(name, zstd, _)| (name, zstd))
+impl Mode {
+    fn options(self) -> Vec<(&'static str, &'static str)> {
+        let levels = match self {
+            Mode::AtMerge => "kNoCompression:kZSTD",
+            Mode::AtFlush => "kZSTD",
+            Mode::Suspended => "kLZ4Compression",
+        };
+        let others = OPTIONS.map(|(name, zstd, lz4)| (name, if self == Mode::Suspended { lz4 } else { zstd }));
+        others.into_iter().chain([("compression_per_level", levels)]).collect()
+    }
 }
 
 pub(super) fn with_zstd(mut options: Options) -> Options {
-    let text = zstd_options().map(|(name, value)| format!("{name}={value}")).join(";");
+    let text: String = Mode::AtMerge.options().iter().map(|(name, value)| format!("{name}={value};")).collect();
     options.get_options_from_string(text).expect("RocksDB knows these options")
 }
 
@@ -55,7 +76,9 @@ pub(super) struct Compression {
     /// Whether format 4 has been written.
     is_allowed: AtomicBool,
     is_on: AtomicBool,
-    is_suspended: AtomicBool,
+    mode: Mutex<Mode>,
+    /// Whether a request to adapt it is waiting.
+    is_asked: AtomicBool,
     samples: Samples,
 }
 
@@ -73,21 +96,31 @@ impl Compression {
 
     pub(super) fn new(is_on: bool) -> Compression {
         let (is_allowed, is_on) = (is_on.into(), is_on.into());
-        Compression { is_allowed, is_on, is_suspended: false.into(), samples: Samples::default() }
+        Compression {
+            is_allowed,
+            is_on,
+            mode: Mode::AtMerge.into(),
+            is_asked: false.into(),
+            samples: Samples::default(),
+        }
     }
 
     pub(super) fn is_on(&self) -> bool {
         self.is_on.load(Ordering::Acquire)
     }
 
+    fn mode(&self) -> Mode {
+        *self.mode.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Whether merges use zstd now.
     pub(super) fn is_active(&self) -> bool {
-        self.is_on() && !self.is_suspended.load(Ordering::Acquire)
+        self.is_on() && self.mode() != Mode::Suspended
     }
 
     /// Whether new large values are worth a [`LAST_KEY`].
     pub(super) fn is_gathering(&self) -> bool {
-        self.is_active() && self.samples.shrink()
+        self.is_on() && self.mode() == Mode::AtMerge && self.samples.shrink()
     }
 
     /// The format record that has to end `batch`, if any.
@@ -111,7 +144,7 @@ impl Compression {
 
     pub(super) fn turn_on(&self, db: &DB) {
         fail::fail_point!("compression::allowed");
-        if let Err(error) = db.set_options_cf(handle(db, Family::Base), &zstd_options()) {
+        if let Err(error) = db.set_options_cf(handle(db, Family::Base), &Mode::AtMerge.options()) {
             tracing::warn!(%error, "engine: failed to turn on compression; the next flush tries again");
             return;
         }
@@ -119,24 +152,37 @@ impl Compression {
         self.is_on.store(true, Ordering::Release);
     }
 
-    /// Takes the large values that a batch puts into `base`, and returns whether [`Compression::adapt`] should run.
+    /// Takes the large values that a batch puts into `base`, and returns whether to ask for [`Compression::adapt`].
     pub(super) fn observe(&self, values: &[&[u8]]) -> bool {
-        self.is_on() && self.samples.add(values) && self.samples.shrink() != self.is_active()
+        self.is_on() && self.samples.add(values) && !self.is_asked.swap(true, Ordering::AcqRel)
     }
 
-    /// Suspends or resumes zstd. Stored values that have shrunk keep it active, because a merge would inflate them.
+    /// Chooses the mode.
     pub(super) fn adapt(&self, db: &DB) {
-        let is_wanted = self.samples.shrink() || have_tables_shrunk(db).unwrap_or(true);
-        if is_wanted == self.is_active() {
+        let device = rustix::fs::statvfs(db.path()).ok().filter(|device| device.f_blocks > 0);
+        self.adapt_to(db, device.map_or(u64::MAX, |device| device.f_bavail.saturating_mul(device.f_frsize)));
+    }
+
+    fn adapt_to(&self, db: &DB, free_bytes: u64) {
+        self.is_asked.store(false, Ordering::Release);
+        if !self.is_on() {
             return;
         }
-        let options = OPTIONS.map(|(name, zstd, lz4)| (name, if is_wanted { zstd } else { lz4 }));
+        // Stored values that have shrunk keep zstd, because a merge would inflate them.
+        let mode = match self.samples.shrink() || have_tables_shrunk(db).unwrap_or(true) {
+            true if free_bytes >= FREE_BYTES_MIN => Mode::AtMerge,
+            true => Mode::AtFlush,
+            false => Mode::Suspended,
+        };
+        if mode == self.mode() {
+            return;
+        }
         // RocksDB takes the options even if it then fails to write their file, which no start reads.
-        if let Err(error) = db.set_options_cf(handle(db, Family::Base), &options) {
+        if let Err(error) = db.set_options_cf(handle(db, Family::Base), &mode.options()) {
             tracing::warn!(%error, "engine: failed to record a change of compression");
         }
-        self.is_suspended.store(!is_wanted, Ordering::Release);
-        tracing::info!(zstd = is_wanted, "engine: changed the compression of large values");
+        *self.mode.lock().unwrap_or_else(PoisonError::into_inner) = mode;
+        tracing::info!(?mode, "engine: changed the compression of large values");
     }
 
     /// Whether level 0 takes enough of the disk to be merged before it is full.

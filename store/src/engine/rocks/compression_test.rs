@@ -8,6 +8,7 @@ use rand::{Rng, SeedableRng};
 
 use super::*;
 use crate::engine::Engine;
+use crate::engine::holds::Holds;
 use crate::engine::rocks::{Config, RocksEngine, copy_as_crashed};
 use crate::meta::CLUSTER_VERSION;
 
@@ -55,6 +56,13 @@ fn fill(engine: &RocksEngine, first: u32) {
 fn open_compressed(directory: &Path) -> RocksEngine {
     put_meta(&open(directory), schema::META_FORMAT, schema::FORMAT_4);
     open(directory)
+}
+
+/// Ends the engine's own thread, which would adapt to the real disk and merge when it likes.
+fn without_thread(mut engine: RocksEngine) -> RocksEngine {
+    (engine.wishes, engine.holds) = (None, Holds::new(drop));
+    engine.compactor.take().unwrap().join().unwrap();
+    engine
 }
 
 fn assert_whole(engine: &RocksEngine, rows: u32) {
@@ -121,7 +129,8 @@ fn the_flush_that_makes_the_format_durable_is_not_compressed_yet() {
 #[test]
 fn flushed_tables_are_compressed_together_with_one_dictionary() {
     let directory = tempfile::tempdir().unwrap();
-    let engine = open_compressed(directory.path());
+    let engine = without_thread(open_compressed(directory.path()));
+    engine.compression.adapt_to(&engine.db, FREE_BYTES_MIN);
     for first in (0..4).map(|number| number * ROWS) {
         write(&engine, first, value);
         engine.db.flush_cf(engine.family(Family::Base)).unwrap();
@@ -132,6 +141,19 @@ fn flushed_tables_are_compressed_together_with_one_dictionary() {
     let files = engine.db.live_files().unwrap();
     assert_eq!(files.iter().filter(|file| file.column_family_name == Family::Base.name()).count(), 1);
     assert_whole(&engine, 4 * ROWS);
+}
+
+#[test]
+fn a_flush_compresses_if_the_disk_is_short() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = without_thread(open_compressed(directory.path()));
+    for (first, free_bytes, is_compressed) in [(0, FREE_BYTES_MIN - 1, true), (ROWS, FREE_BYTES_MIN, false)] {
+        write(&engine, first, value);
+        let before = engine.disk_bytes();
+        engine.compression.adapt_to(&engine.db, free_bytes);
+        engine.db.flush_cf(engine.family(Family::Base)).unwrap();
+        assert_eq!(engine.disk_bytes() - before < RAW_BYTES / 5, is_compressed);
+    }
 }
 
 #[test]

@@ -32,7 +32,7 @@ struct Totals {
     /// The sample that is being collected, and the bytes to pass before it begins.
     open: Vec<u8>,
     to_skip: usize,
-    /// Of all samples so far.
+    /// Of the samples so far. Each new one takes an eighth off the weight of the earlier ones.
     raw_bytes: u64,
     compressed_bytes: u64,
 }
@@ -41,7 +41,7 @@ impl Samples {
     /// Returns whether `values` have completed a sample.
     pub(super) fn add(&self, values: &[&[u8]]) -> bool {
         let mut totals = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = totals.raw_bytes;
+        let mut has_sampled = false;
         for value in values {
             if totals.to_skip > 0 {
                 totals.to_skip = totals.to_skip.saturating_sub(value.len());
@@ -50,17 +50,32 @@ impl Samples {
             totals.open.extend_from_slice(&value[..value.len().min(SAMPLE_BYTES)]);
             if totals.open.len() >= SAMPLE_BYTES {
                 let sample = std::mem::take(&mut totals.open);
-                totals.raw_bytes += sample.len() as u64;
-                totals.compressed_bytes += zstd::bulk::compress(&sample, 1).map_or(0, |it| it.len() as u64);
-                totals.to_skip = INTERVAL_BYTES;
+                let compressed = zstd::bulk::compress(&sample, 1).map_or(0, |it| it.len());
+                totals.raw_bytes = totals.raw_bytes * 7 / 8 + sample.len() as u64;
+                totals.compressed_bytes = totals.compressed_bytes * 7 / 8 + compressed as u64;
+                (totals.to_skip, has_sampled) = (INTERVAL_BYTES, true);
             }
         }
-        totals.raw_bytes > before
+        has_sampled
     }
 
-    /// Whether the samples together shrink.
+    /// Whether the recent samples shrink, or there is none.
     pub(super) fn shrink(&self) -> bool {
         let totals = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        shrinks(totals.raw_bytes, totals.compressed_bytes)
+        totals.raw_bytes == 0 || shrinks(totals.raw_bytes, totals.compressed_bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_past_of_random_values_is_soon_forgotten() {
+        let random: Vec<u8> = rand::random_iter().take(SAMPLE_BYTES).collect();
+        let (samples, zeros) = (Samples::default(), vec![0; SAMPLE_BYTES]);
+        let add = |value: &[u8], count| samples.add(&vec![value; count * (INTERVAL_BYTES / SAMPLE_BYTES + 1)]);
+        assert!(samples.shrink() && add(&random, 100) && !samples.shrink());
+        assert!(add(&zeros, 2) && samples.shrink());
     }
 }

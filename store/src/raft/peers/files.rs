@@ -84,9 +84,12 @@ pub(super) async fn send(
 
 /// A restored state has format 4 at any cluster version. With its files, a peer could not go back to an earlier release.
 fn is_ahead_of_cluster(engine: &dyn Engine) -> bool {
-    let record = |key| engine.get(Family::Meta, key).ok().flatten();
-    record(schema::META_FORMAT).is_some_and(|format| format == schema::FORMAT_4)
-        && !record(meta::CLUSTER_VERSION).is_some_and(|version| schema::has_format_4(&version))
+    match [schema::META_FORMAT, meta::CLUSTER_VERSION].map(|key| engine.get(Family::Meta, key)) {
+        [Ok(format), Ok(version)] => {
+            format.is_some_and(|it| it == schema::FORMAT_4) && !version.is_some_and(|it| schema::has_format_4(&it))
+        }
+        _ => true,
+    }
 }
 
 /// They can be, while a long read keeps the files of compacted values.
