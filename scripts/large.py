@@ -25,7 +25,7 @@ import sys
 import tempfile
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor, wait
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 sys.dont_write_bytecode = True
@@ -37,7 +37,8 @@ HEAP_MAX, RESTART_SECONDS_MAX, GROWTH_MAX = 512 * MB, 5, 15
 STEP_SECONDS_MAX = 4 * 3600
 # For each half: the size to test, the copies of it that the disk holds at most, and the members whose Raft logs need space.
 # A member's state takes at most 0.15 copies, and twice that in a compaction or a restore. A backup takes as much as the state.
-HALVES = {"three": (30 * GB, 1.0, 3), "one": (100 * GB, 0.5, 1)}
+# The lone member's writer is not paced, so its history takes up to half a copy.
+HALVES = {"three": (30 * GB, 1.0, 3), "one": (100 * GB, 0.55, 1)}
 LOG_BYTES = 200 * MB
 # A run stops when less than this is free.
 FREE_MIN = 1 * GB
@@ -221,19 +222,32 @@ class Run(contextlib.ExitStack):
     def command(self, name, *arguments):
         self.finish(name, self.spawn(name, *arguments))
 
+    def pods_command(self, operation, member):
+        return [self.settings.bench, "pods", operation, f"--bytes={self.size}", *([f"--endpoint={member.url}"] if member else [])]
+
     def pods(self, operation, member=None):
         """Runs `store-bench pods` outside the cgroup, and returns its output."""
-        command = [self.settings.bench, "pods", operation, f"--bytes={self.size}", *([f"--endpoint={member.url}"] if member else [])]
+        command = self.pods_command(operation, member)
         return subprocess.check_output(command, stdin=subprocess.DEVNULL, text=True, timeout=STEP_SECONDS_MAX).strip()
 
-    def fill(self, member):
-        """Writes all pods. The history is compacted meanwhile, as under Kubernetes, because only that compresses them."""
-        with ThreadPoolExecutor(1) as threads:
-            written = threads.submit(self.pods, "write", member)
-            while not written.done():
-                wait([written], COMPACTION_SECONDS)
-                member.compact()
-            written.result()
+    def fill(self, member, is_paced=False):
+        """Writes all pods. The history is compacted meanwhile, as under Kubernetes, because only that compresses them.
+
+        The writer outruns the compactions, unless it is paced: then it is stopped during each.
+        """
+        writer = subprocess.Popen(self.pods_command("write", member), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
+        self.callback(writer.wait)
+        self.callback(writer.kill)
+        deadline = time.monotonic() + STEP_SECONDS_MAX
+        while writer.returncode is None:
+            require(time.monotonic() < deadline, "the writer has not finished in time")
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                writer.wait(COMPACTION_SECONDS)
+            if is_paced:
+                writer.send_signal(signal.SIGSTOP)
+            member.compact()
+            writer.send_signal(signal.SIGCONT)
+        require(writer.returncode == 0, f"the writer has exited with status {writer.returncode}")
 
     def compute_checksum(self):
         if "pods" not in self.facts:
@@ -299,7 +313,7 @@ def three(run):
         member.start(members)
     leader = wait_for("a leader", lambda: next(filter(Member.is_leader, members), None), 60)
     with run.step("fill"):
-        run.fill(leader)
+        run.fill(leader, is_paced=True)
         for member in members:
             member.wait_until_serving()
     with run.step("update"):
@@ -483,7 +497,7 @@ def arguments():
     parser.add_argument("--bench", default="bin/store-bench", type=os.path.abspath, help="the program store-bench (bin/store-bench)")
     parser.add_argument("--only", choices=HALVES, help="run one half")
     parser.add_argument("--size", type=positive, help="GB of pods in each member (30 for three, 100 for one)")
-    parser.add_argument("--copies", type=positive, help="the disk must hold this many times the size (1 for three, 0.5 for one)")
+    parser.add_argument("--copies", type=positive, help="the disk must hold this many times the size (1 for three, 0.55 for one)")
     parser.add_argument("--memory", type=int, default=2048, help="MiB of memory for the lone member (%(default)s)")
     parser.add_argument("--compact", action="store_true", help="add a physical compaction to three; one always has it")
     parser.add_argument("--clean", action="store_true", help="remove the data and logs of earlier runs, and exit")
