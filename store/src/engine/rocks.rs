@@ -249,7 +249,7 @@ impl Engine for RocksEngine {
             if self.compression.observe(&large) {
                 self.ask_of_base(Work::AdaptCompression);
             }
-            if self.compression.is_gathering() {
+            if self.compression.needs_last_key() {
                 out.delete_cf(handles[Family::Base as usize], LAST_KEY);
             }
         }

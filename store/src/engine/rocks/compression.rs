@@ -51,9 +51,9 @@ const OPTIONS: [(&str, &str, &str); 6] = [
 /// Is deleted with each batch of large values. That makes their tables in level 0 overlap, so RocksDB merges them together.
 pub(super) const LAST_KEY: &[u8] = &[u8::MAX];
 
-/// Level 0 is merged early if it has this many bytes, and more than this share of all the bytes of `base`.
+/// Level 0 is merged early if it has this many bytes, and more than an eighth of all the bytes of `base`.
 const UNCOMPRESSED_BYTES_MIN: usize = 1 << 20;
-const UNCOMPRESSED_SHARE_MAX: usize = 8;
+const UNCOMPRESSED_SHARE_DIVISOR: usize = 8;
 
 impl Mode {
     fn options(self) -> Vec<(&'static str, &'static str)> {
@@ -119,7 +119,7 @@ impl Compression {
     }
 
     /// Whether new large values are worth a [`LAST_KEY`].
-    pub(super) fn is_gathering(&self) -> bool {
+    pub(super) fn needs_last_key(&self) -> bool {
         self.is_on() && self.mode() == Mode::AtMerge && self.samples.shrink()
     }
 
@@ -194,7 +194,7 @@ impl Compression {
         let tables = || files.iter().filter(|file| file.column_family_name == Family::Base.name());
         let waiting = tables().filter(|file| file.level == 0 && file.end_key.as_deref() == Some(LAST_KEY));
         let (waiting, all): (usize, usize) = (waiting.map(|it| it.size).sum(), tables().map(|it| it.size).sum());
-        waiting >= UNCOMPRESSED_BYTES_MIN && waiting > all / UNCOMPRESSED_SHARE_MAX
+        waiting >= UNCOMPRESSED_BYTES_MIN && waiting > all / UNCOMPRESSED_SHARE_DIVISOR
     }
 }
 
