@@ -132,7 +132,7 @@ impl RocksEngine {
             .map_err(|e| refused(format!("cannot start the compaction thread: {e}")))?;
         let folder = Folder::new(folder, true);
         let deferred = wishes.clone();
-        let holds = Holds::new(move |wish| send_wish(&deferred, wish));
+        let holds = Holds::new(move |wish| _ = send_wish(&deferred, wish));
         let (wishes, compactor) = (Some(wishes), Some(compactor));
         let engine = RocksEngine { db, no_log, wishes, holds, compactor, garbage, compression, folder };
         match engine.get(Family::Meta, schema::META_FORMAT)? {
@@ -175,8 +175,9 @@ impl RocksEngine {
     }
 
     fn ask_of_base(&self, work: Work) {
-        if let Some(wishes) = &self.wishes {
-            send_wish(wishes, Wish { family: Family::Base, from: LAST_KEY.to_vec(), to: LAST_KEY.to_vec(), work });
+        let wish = Wish { family: Family::Base, from: LAST_KEY.to_vec(), to: LAST_KEY.to_vec(), work };
+        if self.wishes.as_ref().is_some_and(|wishes| !send_wish(wishes, wish)) {
+            self.compression.forget_request();
         }
     }
 

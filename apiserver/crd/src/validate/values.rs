@@ -155,8 +155,12 @@ pub(super) fn word(value: &Value, bounds: &Bounds, path: &str) -> Found {
     }
     let shown = |word: &Value| word.as_str().map_or_else(|| fairlead_api::field::shown(word), str::to_owned);
     let supported = bounds.words.iter().map(shown).collect();
-    let problem =
-        Problem::new(Kind::NotSupported, path, value.clone(), format!("{path} in body should be one of the enum values"));
+    let problem = Problem::new(
+        Kind::NotSupported,
+        path,
+        value.clone(),
+        format!("{path} in body should be one of the enum values"),
+    );
     only(Some(Problem { supported, ..problem }))
 }
 

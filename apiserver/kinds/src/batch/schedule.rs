@@ -105,7 +105,8 @@ fn span(text: &str, (least, most, names): &Bounds, item: &str) -> Result<(i64, O
 
 /// Whether a zone is in IANA's database, or one of the two that every system has.
 fn is_zone(name: &str) -> Result<(), String> {
-    let is_known = matches!(name, "" | "UTC" | "Local") || jiff::tz::TimeZone::get(name).is_ok_and(|zone| zone.iana_name() == Some(name));
+    let is_known = matches!(name, "" | "UTC" | "Local")
+        || jiff::tz::TimeZone::get(name).is_ok_and(|zone| zone.iana_name() == Some(name));
     match name.starts_with('/') || name.split('/').any(|part| part == "..") || name.contains('\\') {
         true => Err("time: invalid location name".to_owned()),
         false if !is_known => Err(format!("unknown time zone {name}")),

@@ -65,11 +65,14 @@ pub(super) fn flush(db: &DB, compression: &Compression) -> Result<(), rocksdb::E
     Ok(())
 }
 
-pub(super) fn send_wish(wishes: &SyncSender<Wish>, wish: Wish) {
+/// Returns whether the queue had room.
+pub(super) fn send_wish(wishes: &SyncSender<Wish>, wish: Wish) -> bool {
     let family = wish.family;
-    if wishes.try_send(wish).is_err() {
+    let is_sent = wishes.try_send(wish).is_ok();
+    if !is_sent {
         tracing::debug!(family = family.name(), "engine: too many compactions asked for, one is dropped");
     }
+    is_sent
 }
 
 pub(super) fn drop_files(db: &DB, wish: &Wish) -> Result<(), Error> {

@@ -60,7 +60,8 @@ impl Mode {
         let levels = match self {
             Mode::AtMerge => "kNoCompression:kZSTD",
             Mode::AtFlush => "kZSTD",
-            Mode::Suspended => "kLZ4Compression",
+            // LZ4 then applies. Only with an empty list does RocksDB prefer moving tables of level 0 to merging them.
+            Mode::Suspended => "",
         };
         let others = OPTIONS.map(|(name, zstd, lz4)| (name, if self == Mode::Suspended { lz4 } else { zstd }));
         others.into_iter().chain([("compression_per_level", levels)]).collect()
@@ -157,6 +158,11 @@ impl Compression {
         self.is_on() && self.samples.add(values) && !self.is_asked.swap(true, Ordering::AcqRel)
     }
 
+    /// Notes that the request for [`Compression::adapt`] has been dropped, so that the next sample asks again.
+    pub(super) fn forget_request(&self) {
+        self.is_asked.store(false, Ordering::Release);
+    }
+
     /// Chooses the mode.
     pub(super) fn adapt(&self, db: &DB) {
         let device = rustix::fs::statvfs(db.path()).ok().filter(|device| device.f_blocks > 0);
@@ -164,7 +170,7 @@ impl Compression {
     }
 
     fn adapt_to(&self, db: &DB, free_bytes: u64) {
-        self.is_asked.store(false, Ordering::Release);
+        self.forget_request();
         if !self.is_on() {
             return;
         }

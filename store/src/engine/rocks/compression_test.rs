@@ -180,6 +180,43 @@ fn zstd_is_suspended_only_while_nothing_shrinks() {
 }
 
 #[test]
+fn suspended_zstd_moves_tables_before_it_merges_any() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = without_thread(open_compressed(directory.path()));
+    let base = engine.family(Family::Base);
+    let tables = |level| {
+        let files = engine.db.live_files().unwrap().into_iter();
+        let found = files.filter(|file| file.column_family_name == Family::Base.name() && file.level == level);
+        found.map(|file| file.name).collect::<Vec<_>>()
+    };
+    write(&engine, 0, random_value);
+    engine.compression.adapt_to(&engine.db, FREE_BYTES_MIN);
+    engine.db.compact_range_cf(base, None::<&[u8]>, None::<&[u8]>);
+    let first = tables(6);
+    assert!(!engine.compression.is_active() && first.len() == 1);
+    // Only the last table overlaps the first.
+    for number in [1, 2, 3, 4, 5, 6, 7, 0] {
+        write(&engine, number * ROWS, random_value);
+        engine.db.flush_cf(base).unwrap();
+    }
+    until(&engine, || tables(0).len() < 8);
+    assert!(tables(6).len() == 8 && tables(6).contains(&first[0]));
+}
+
+#[test]
+fn a_dropped_request_to_adapt_is_repeated() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut engine = without_thread(open_compressed(directory.path()));
+    let (wishes, received) = std::sync::mpsc::sync_channel(1);
+    engine.wishes = Some(wishes);
+    engine.compress_soon();
+    write(&engine, 0, value);
+    received.try_recv().unwrap();
+    (1..3).for_each(|number| write(&engine, number * ROWS, value));
+    assert!(received.try_recv().is_ok());
+}
+
+#[test]
 fn format_4_never_falls() {
     let directory = tempfile::tempdir().unwrap();
     put_meta(&open(directory.path()), schema::META_FORMAT, schema::FORMAT_4);
