@@ -86,7 +86,10 @@ impl HeaderCache {
     fn insert_young(&mut self, key: Box<[u8]>, head: Head) {
         self.young_bytes += key.len() + ENTRY_BYTES;
         if self.young_bytes > self.generation_bytes_max {
-            self.old = mem::take(&mut self.young);
+            // Growing a new table for each generation would leave as much memory again with the allocator.
+            mem::swap(&mut self.old, &mut self.young);
+            self.young.clear();
+            self.young.shrink_to(self.old.len());
             self.young_bytes = key.len() + ENTRY_BYTES;
         }
         self.young.insert(key, head);
@@ -119,6 +122,14 @@ mod tests {
         }
         assert_eq!(cache.get(&9_999_i64.to_be_bytes()), Some(head(9_999)));
         assert_eq!(cache.get(&5_000_i64.to_be_bytes()), None);
+    }
+
+    #[test]
+    fn a_new_generation_takes_over_the_table_of_the_dropped_one() {
+        let mut cache = HeaderCache::new(2 * 100 * (ENTRY_BYTES + 8));
+        (0..=200_i64).for_each(|i| cache.put(&i.to_be_bytes(), head(i)));
+        assert_eq!((cache.young.len(), cache.old.len()), (1, 100));
+        assert!((100..200).contains(&cache.young.capacity()));
     }
 
     #[test]
