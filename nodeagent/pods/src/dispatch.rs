@@ -198,6 +198,7 @@ impl Dispatcher<'_> {
                 ..View::default()
             }),
             wake: Notify::new(),
+            deletion: Default::default(),
         });
         lock(&self.shared.slots).insert(slot.uid.clone(), slot.clone());
         self.shared.pod_added.notify_one();

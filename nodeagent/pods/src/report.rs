@@ -135,6 +135,7 @@ impl Reporter {
         if stage == Stage::Cleaned && !slot.is_static && target.is_terminating() && !self.is_deleted {
             let options =
                 DeleteOptions { uid: target.uid().into(), grace_seconds: Some(0), ..DeleteOptions::default() };
+            let _in_flight = slot.deletion.lock().await;
             api.untyped().delete_unread(target.name(), &options).await?;
             self.is_deleted = true;
         }
@@ -205,5 +206,19 @@ mod tests {
         assert_eq!(node.cluster.writes(), [""; 0]);
         node.cluster.advance(30).await;
         assert_eq!((node.outcome("p").as_str(), node.cluster.writes().len()), ("Succeeded", 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_event_of_a_deletion_does_not_cancel_its_request() {
+        let node = TestNode::fake();
+        node.run("p", "containers: [{name: c, image: i}]").await;
+        node.cluster.delay("DELETE pods", Duration::from_secs(5));
+        node.cluster.delete::<Pod>("p");
+        node.cluster.advance(2).await;
+        node.cluster.force_delete::<Pod>("p");
+        node.cluster.advance(1).await;
+        assert_eq!(node.cluster.requests("DELETE pods").len(), 0);
+        node.cluster.advance(5).await;
+        assert_eq!((node.cluster.requests("DELETE pods").len(), node.manager.pods().len()), (1, 0));
     }
 }

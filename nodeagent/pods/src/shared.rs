@@ -122,6 +122,8 @@ pub(crate) struct Slot {
     pub(crate) claims: Mutex<BTreeMap<String, (String, VolumeStats)>>,
     /// The change of the pod that is being carried out, and the steps so far.
     pub(crate) cause: Cause,
+    /// Held while the request that deletes the pod is in flight.
+    pub(crate) deletion: tokio::sync::Mutex<()>,
 }
 
 impl Slot {

@@ -132,6 +132,9 @@ pub(crate) async fn run(shared: Arc<Shared>, slot: Arc<Slot>) {
             }
         }
         if wanted.is_removed && worker.slot.stage() == Stage::Cleaned {
+            // The deletion's event can overtake its response. If the request were cancelled, the apiserver's change journal
+            // would not learn its outcome.
+            drop(worker.slot.deletion.lock().await);
             return;
         }
         worker.wait(&mut desired).await;
