@@ -22,6 +22,7 @@ HEADLINES = [
     ("store", "`put-64`", "rate", ""),
     ("store", "`get-64`", "rate", ""),
     ("store", "members' memory", "ratio", ""),
+    ("upkeep", "per live byte", "ratio", ""),
     ("apiserver", "`api-create-pod`", "CPU", ""),
     ("scheduler-controllers-and-node-agent", "`schedule-plain`", "rate", "Kubernetes"),
     ("scheduler-controllers-and-node-agent", "`idle`", "memory", ""),
