@@ -21,6 +21,7 @@ use crate::metrics;
 use crate::registry::terms::Gate;
 use crate::registry::{Config, Stores, world};
 use crate::request::Info;
+use crate::storage::Backend;
 use crate::storage::memory::Memory;
 
 /// A server on a store in memory.
@@ -71,7 +72,17 @@ impl Server {
     }
 
     pub(crate) fn configured(memory: Memory, config: Config, gate: impl FnOnce(&Arc<Stores>) -> Gate) -> Server {
-        let (backend, resources) = (Arc::new(memory.clone()), Registry::builtin());
+        Server::through(Arc::new(memory.clone()), memory, config, gate)
+    }
+
+    /// A server that reaches `memory` through `backend`.
+    pub(crate) fn through(
+        backend: Arc<dyn Backend>,
+        memory: Memory,
+        config: Config,
+        gate: impl FnOnce(&Arc<Stores>) -> Gate,
+    ) -> Server {
+        let resources = Registry::builtin();
         discovery::serve_versions(&resources, &[]);
         let stores = Stores::with(backend, resources, config, Arc::new(world::testing::Still::default()));
         let others = discovery::Others::default();

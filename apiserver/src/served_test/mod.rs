@@ -6,6 +6,7 @@ mod crd;
 mod crd_conversion;
 mod crd_upstream_cases;
 mod fence;
+mod fenced_delete;
 mod gauges;
 mod list_watch;
 mod quantities;

@@ -18,8 +18,8 @@ use super::store::{Listing, Store};
 use super::terms::{Place, Terms};
 use super::writing::Writing;
 use super::{Output, namespace};
-use crate::storage::update::{Change, Intent, Preconditions, Updated, transact};
-use crate::storage::{self, List};
+use crate::storage::update::{Change, Intent, Preconditions, transact};
+use crate::storage::{self, Error, List};
 
 /// Objects that are listed at a time to be deleted.
 const PAGE_OBJECTS_MAX: NonZeroUsize = NonZeroUsize::new(10_000).expect("it is not zero");
@@ -32,7 +32,8 @@ impl Store {
     pub async fn delete(&self, place: &Place, terms: &Terms, options: &Options) -> Result<Output, Status> {
         let writing = self.writing(place, terms);
         let mut deleting = Deleting { store: self, writing: &writing, place, terms, options, ending: Ending::Gone };
-        let done = self.run(place, &writing, &Preconditions::default(), &mut deleting).await?;
+        let (key, explain) = (self.key(place)?, |fault| self.about(place, "delete").explain(fault));
+        let done = transact(&writing, &key, &Preconditions::default(), &mut deleting).await.map_err(explain)?;
         match deleting.ending {
             Ending::Marked => Ok(Output::Stored(done.object)),
             Ending::Begun => Ok(self.farewell(place, done.object)),
@@ -43,28 +44,17 @@ impl Store {
             Ending::MarkedAndGone => {
                 let uid = done.object.attributes.uid.as_deref().map(str::to_owned);
                 let revision = options.resource_version.is_some().then_some(done.object.revision);
-                let gone = match self.run(place, &writing, &Preconditions { uid, revision }, &mut Finishing).await {
-                    // Another client has seen the mark, and has finished the deletion.
-                    Err(status) if status.reason == Some(Reason::NotFound) => {
+                let gone = match transact(&writing, &key, &Preconditions { uid, revision }, &mut Finishing).await {
+                    // The deletion has begun. Another client has finished it, or has to because this one no longer leads.
+                    Err(Fault::Storage(Error::NotFound { .. } | Error::Fenced { .. } | Error::Deposed { .. })) => {
                         return Ok(self.farewell(place, done.object));
                     }
-                    gone => gone?,
+                    gone => gone.map_err(explain)?,
                 };
                 self.release(terms, &gone.object).await;
                 Ok(self.farewell(place, if terms.dry_run { done.object } else { gone.object }))
             }
         }
-    }
-
-    async fn run(
-        &self,
-        place: &Place,
-        writing: &Writing<'_>,
-        preconditions: &Preconditions,
-        change: &mut dyn Change<Fault>,
-    ) -> Result<Updated, Status> {
-        let done = transact(writing, &self.key(place)?, preconditions, change).await;
-        done.map_err(|fault| self.about(place, "delete").explain(fault))
     }
 
     /// What a deletion is answered with.
@@ -146,6 +136,10 @@ impl Change<Fault> for Deleting<'_> {
             true => namespace::end(store.strategy(), &mut object, options, now),
             false => end(store.strategy(), &mut object, options, now),
         };
+        // Success promises that a forced delete has removed the object, so the fence must not come between two writes.
+        if self.ending == Ending::MarkedAndGone && terms.fence.is_some() && options.grace == Some(0) {
+            self.ending = Ending::Gone;
+        }
         self.writing.recording.change(Some(&*old).filter(|_| !matches!(self.ending, Ending::Gone)), &object);
         Ok(match self.ending {
             // An undecodable object is stored without its invalid values, so that its finalizers and its node can finish it.
