@@ -81,14 +81,11 @@ async fn delete_and_get(query: &str) -> (Answer, Answer) {
 
 #[tokio::test(start_paused = true)]
 async fn a_delete_that_has_marked_its_pod_succeeds_and_writes_nothing_more() {
-    let (deleted, left) = delete_and_get("").await;
-    assert_eq!((deleted.code, left.code), (200, 200), "{}", deleted.text);
-    assert!(left.json()["metadata"]["deletionTimestamp"].is_string(), "{}", left.text);
-    assert_eq!(deleted.json(), left.json());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_forced_delete_that_succeeds_has_removed_its_pod() {
-    let (deleted, left) = delete_and_get("?gracePeriodSeconds=0").await;
-    assert_eq!((deleted.code, left.code), (200, 404), "{}", deleted.text);
+    // A forced delete has to mark too: that is how a node learns to skip the pod's grace period.
+    for query in ["", "?gracePeriodSeconds=0"] {
+        let (deleted, left) = delete_and_get(query).await;
+        assert_eq!((deleted.code, left.code), (200, 200), "{query}: {}", deleted.text);
+        assert_eq!(left.json()["metadata"]["deletionGracePeriodSeconds"], 0, "{query}: {}", left.text);
+        assert_eq!(deleted.json(), left.json(), "{query}");
+    }
 }

@@ -136,10 +136,6 @@ impl Change<Fault> for Deleting<'_> {
             true => namespace::end(store.strategy(), &mut object, options, now),
             false => end(store.strategy(), &mut object, options, now),
         };
-        // Success promises that a forced delete has removed the object, so the fence must not come between two writes.
-        if self.ending == Ending::MarkedAndGone && terms.fence.is_some() && options.grace == Some(0) {
-            self.ending = Ending::Gone;
-        }
         self.writing.recording.change(Some(&*old).filter(|_| !matches!(self.ending, Ending::Gone)), &object);
         Ok(match self.ending {
             // An undecodable object is stored without its invalid values, so that its finalizers and its node can finish it.
