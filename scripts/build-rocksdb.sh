@@ -3,7 +3,8 @@
 #
 # The sources, defines and version are those of the librocksdb-sys in Cargo.lock. Its build script compiles some 340 files
 # one by one at -O3 and parses the same headers each time. This script compiles them as a few unity units at -O2 and leaves
-# out the parts that Fairlead does not link. Plain `cargo build` still works and takes the crate's own, slower way.
+# out the parts that Fairlead does not link. It adds one line for speed (`patch`). Plain `cargo build` still works and takes the
+# crate's own, slower way.
 # Usage: scripts/build-rocksdb.sh TARGET_DIR
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -31,6 +32,11 @@ readonly flags=(
     # With the second, RocksDB prepares a file's dictionary once instead of for each block that it reads. The files are the same.
     -DZSTD=1 -DZSTD_STATIC_LINKING_ONLY
 )
+# After it has trained a table's dictionary, RocksDB makes a new zstd context for each block. Each executes CPUID, which is slow in a
+# virtual machine. This edit keeps one context for the table, as RocksDB does with a given dictionary. The files are the same.
+readonly patched=table/block_based/block_based_table_builder.cc
+readonly patch='/^ *Slice serialized_dict = r->data_block_compressor->GetSerializedDict();$/i'\
+'r->data_block_working_area.compress = r->data_block_compressor->ObtainWorkingArea();'
 readonly unit_memory_kib=$((2 << 20))
 readonly progress_seconds=30
 
@@ -38,7 +44,7 @@ readonly progress_seconds=30
 key=$({
     grep -A1 -E '^name = "(librocksdb|lz4|zstd)-sys"$' Cargo.lock
     "$cxx" --version
-    printf '%s\n' "${units[@]}" "$unused" "${flags[@]}"
+    printf '%s\n' "${units[@]}" "$unused" "${flags[@]}" "$patch"
 } | sha256sum | cut -c1-16)
 mkdir -p "$1/rocksdb/$key"
 out=$(realpath "$1/rocksdb/$key")
@@ -59,11 +65,19 @@ write_units() {
     done
 }
 
+# The units find this copy before the crate's file.
+write_patched() {
+    mkdir -p "$out/${patched%/*}"
+    sed "$patch" "$rocksdb/rocksdb/$patched" >"$out/$patched"
+    ! cmp -s "$rocksdb/rocksdb/$patched" "$out/$patched" || { echo "$0: the patch no longer applies to $patched" >&2; exit 1; }
+}
+
 # Units that an interrupted run has finished are kept.
 compile() {
     [ ! -e "$out/$1.o" ] || return 0
     "$cxx" "${flags[@]}" -I"$rocksdb/rocksdb/include" -I"$rocksdb/rocksdb" -I"$rocksdb" -I"$lz4/liblz4/lib" -I"$zstd/zstd/lib" \
-        -I"$rocksdb/rocksdb/third-party/gtest-1.8.1/fused-src" -c "$out/$1.cc" -o "$out/$1.partial"
+        -I"$rocksdb/rocksdb/third-party/gtest-1.8.1/fused-src" -idirafter "$rocksdb/rocksdb/${patched%/*}" \
+        -c "$out/$1.cc" -o "$out/$1.partial"
     mv "$out/$1.partial" "$out/$1.o"
 }
 
@@ -82,6 +96,7 @@ build() {
     lz4=$(crate_dir lz4-sys)
     zstd=$(crate_dir zstd-sys)
     names=$(write_units)
+    write_patched
     jobs=$(awk -v unit=$unit_memory_kib '$1 == "MemAvailable:" { print int($2 / unit) }' /proc/meminfo)
     jobs=$((jobs < 1 ? 1 : jobs > $(nproc) ? $(nproc) : jobs))
     printf '   Compiling RocksDB in %d units, %d at a time\n' "${#units[@]}" "$jobs" >&2
