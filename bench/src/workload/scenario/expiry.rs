@@ -1,4 +1,5 @@
 //! Many leases of one member expire within the same second, while another client puts.
+//! The time is from the start of that second until a watcher has seen every delete.
 
 use std::time::Duration;
 

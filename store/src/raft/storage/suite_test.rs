@@ -3,8 +3,7 @@
 //! Two kinds of cases need a word. Some append entries to an empty log that do not begin at index 0; ours has no holes, so
 //! they run on a log that was purged up to where they begin, the only way in which such a log can come about. A few ask for
 //! entries that were purged and expect a shorter answer; ours answers with an error, and that is what is asserted. The
-//! suite's transfer of a snapshot hands one member's handle to another; here the file goes between, as on the wire. See
-//! `docs/design/raft.md`.
+//! suite's transfer of a snapshot hands one member's handle to another; here the file goes between, as on the wire.
 
 use std::future::Future;
 use std::io;
