@@ -177,6 +177,10 @@ fn explain(operation: &str, url: &str, error: &Error, settings: &Settings) -> St
         format!("the user needs readwrite permission on the prefix {}, or another --prefix", settings.prefix)
     } else if cause.contains("user name is empty") || cause.contains("authentication failed") {
         "check --user and its password".to_owned()
+    } else if url.starts_with("http://") {
+        // A TLS port ends a plain connection with errors that do not name TLS, such as a broken pipe.
+        "use https:// and --cacert if the members use TLS, or else check that the URL has the client port and that the cluster has a leader"
+            .to_owned()
     } else {
         "check that the URL has the client port, --cacert, --cert and --key, and that the cluster has a leader"
             .to_owned()

@@ -36,7 +36,7 @@ pub struct Args {
     /// The guarantee to minimize for, such as I-20 or watch-complete; by default the first one that was violated.
     #[arg(long, value_name = "ID")]
     pub guarantee: Option<String>,
-    /// The programs to run, as for `run`; by default the history's target.
+    /// The programs to run, as for `run`; by default the history's target. For the control plane, repeat the run's --target.
     #[arg(long, value_name = "TARGET")]
     pub target: Option<String>,
     /// Maximum number of runs.

@@ -141,7 +141,7 @@ pub fn cache() -> anyhow::Result<PathBuf> {
     let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
     let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cache"));
     let cache = cache.filter(|path| path.is_absolute()).or_else(home);
-    Ok(cache.context("neither XDG_CACHE_HOME nor HOME is set; use --out")?.join("fairlead/chaos"))
+    Ok(cache.context("set XDG_CACHE_HOME or HOME, for the suite's cache")?.join("fairlead/chaos"))
 }
 
 /// A violation is worse than not knowing, which is worse than nothing.

@@ -75,6 +75,14 @@ pub fn complain(text: impl Display) {
     drop(writeln!(std::io::stderr().lock(), "error: {text}"));
 }
 
+/// An error with its causes, without those that it already gives on a line `why:`.
+pub(crate) fn describe(error: &anyhow::Error) -> String {
+    let causes = error.chain().skip(1).map(ToString::to_string);
+    causes.fold(error.to_string(), |text, cause| {
+        if text.contains(&format!("why: {cause}")) { text } else { format!("{text}: {cause}") }
+    })
+}
+
 /// The exit code of a role that has ended; an error is printed first.
 pub fn exit_code(ended: anyhow::Result<u8>) -> ExitCode {
     ended.map_or_else(
@@ -97,6 +105,16 @@ mod tests {
     #[test]
     fn the_runtime_has_the_workers_that_version_reports() {
         assert_eq!(runtime("test").unwrap().metrics().num_workers(), crate::role::workers::count().unwrap());
+    }
+
+    #[test]
+    fn a_cause_is_described_once() {
+        let error = |text: &'static str| anyhow::anyhow!("denied").context(text).context("cannot start");
+        assert_eq!(
+            describe(&error("a.key\n  why: denied\n  try: chown")),
+            "cannot start: a.key\n  why: denied\n  try: chown"
+        );
+        assert_eq!(describe(&error("a.key")), "cannot start: a.key: denied");
     }
 
     #[test]

@@ -21,7 +21,7 @@ use fairlead_store::{Options, Seams, Store, data_dir};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::process::{complain, print, raise_open_files_limit, runtime};
+use super::process::{complain, describe, print, raise_open_files_limit, runtime};
 use crate::etcd_flags::{self, Discovery, Request, Serve};
 use crate::shutdown::{Ending, Shutdown};
 use crate::{systemd, telemetry};
@@ -49,7 +49,7 @@ fn with_settings(args: Vec<OsString>, command: fn(Serve) -> anyhow::Result<u8>) 
         Ok(Request::Serve(serve)) => match command(*serve) {
             Ok(status) => ExitCode::from(status),
             Err(error) => {
-                complain(format_args!("{error:#}"));
+                complain(describe(&error));
                 ExitCode::FAILURE
             }
         },
@@ -104,7 +104,7 @@ fn run_server(serve: Serve) -> anyhow::Result<u8> {
     let shutdown = Shutdown::listen_with(SHUTDOWN_MAX, ending).context("cannot listen for signals")?;
     let result = runtime.block_on(serve_store(config, options, client_policy, discovery, has_file, shutdown.token()));
     if let Err(error) = &result {
-        tracing::error!(error = format!("{error:#}"), "the store exited with an error");
+        tracing::error!(error = describe(error), "the store exited with an error");
     }
     // Blocking tasks that are still under way must not hold up the exit; what they do is crash-safe.
     runtime.shutdown_background();

@@ -36,7 +36,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         }
     }
     for fault in &run.faults {
-        let lacks = [(fault.witnesses.is_empty(), "has no witness"), (fault.end_at == u64::MAX, "was never healed")];
+        let lacks =
+            [(fault.witnesses.is_empty(), "had no visible effect"), (fault.end_at == u64::MAX, "was never healed")];
         if let Some((_, problem)) = lacks.iter().find(|(is_lacking, _)| *is_lacking) {
             found.doubt(format!("the fault {} at {} {problem}", fault.kind, seconds(fault.at)));
         }
