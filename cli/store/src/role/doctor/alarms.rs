@@ -64,7 +64,7 @@ mod tests {
             Surveyed { member, status: Ok((String::new(), status)) }
         };
         let members = [(1, 10), (2, 99), (3, 10), (4, 10)].map(member).into();
-        let survey = Survey { cluster_id: 9, members, outsiders: Vec::new(), voter: String::new() };
+        let survey = Survey { cluster_id: 9, members, outsiders: Vec::new(), silent: Vec::new(), voter: String::new() };
         let checks = check(&survey, &[Check::new("ready", "n1 (1)", "").raise(Level::Fail, advice::full_disk())]);
         assert_eq!(
             checks.iter().map(|it| (it.subject.as_str(), it.runbook.unwrap())).collect::<Vec<_>>(),

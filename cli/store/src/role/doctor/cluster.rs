@@ -23,6 +23,11 @@ pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check
                 Some(Check { level: Level::Fail, advice: Some(text), runbook, .. }) => {
                     Advice { text: text.clone(), runbook: *runbook }
                 }
+                // A TLS port ends a plain connection with errors that do not name TLS, such as a broken pipe.
+                _ if connection.urls().iter().any(|url| url.starts_with("http://")) => Advice::new(
+                    "https:// and --cacert if the members use TLS, or else checking --endpoints and --user",
+                    runbook::CONNECTION,
+                ),
                 _ => Advice::new("checking --endpoints, the TLS flags and --user", runbook::CONNECTION),
             };
             return own.into_iter().chain([check.raise(Level::Fail, advice)]).collect();
@@ -34,13 +39,18 @@ pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check
     // Members that reject new connections may still have their quorum.
     let has_expired = voters.iter().any(|each| each.status.as_ref().is_err_and(|error| advice::is_about_expiry(error)));
     let without_quorum = if has_expired { advice::renew_certificate() } else { advice::no_quorum() };
+    let odd_number = if survey.members.len() > all {
+        "an odd number of voting members; to promote a learner, run its `member repair` or `member replace` again"
+    } else {
+        "an odd number of voting members: one fewer tolerates as many failures"
+    };
     let quorum = Check::new(
         "cluster",
         format!("{:x}", survey.cluster_id),
         format!("{healthy} of {all} voting members have a leader"),
     )
     .raise_if(!has_quorum, Level::Fail, without_quorum.clone())
-    .raise_if(all % 2 == 0, Level::Warn, "an odd number of voting members: one fewer tolerates as many failures");
+    .raise_if(all % 2 == 0, Level::Warn, odd_number);
     let releases = join_all(survey.members.iter().map(|each| Release::fetch(each, connection))).await;
     let labelled: Vec<_> = survey.members.iter().map(|each| label(&each.member)).zip(&releases).collect();
     let mixed = release::compare(survey.cluster_id, &labelled);
@@ -54,7 +64,12 @@ pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check
         Check::new("cluster", url, finding)
             .raise(Level::Fail, "checking --endpoints; after a recovery, stopping the old cluster's members")
     });
-    let checks = std::iter::once(quorum).chain(mixed).chain(outsiders).chain(members.into_iter().flatten());
+    let silent = survey.silent.iter().map(|(url, error)| {
+        Check::new("cluster", url, format!("no member advertises this endpoint, and it does not respond: {error}"))
+            .raise(Level::Warn, "bringing its member back, or correcting --endpoints")
+    });
+    let checks =
+        std::iter::once(quorum).chain(mixed).chain(outsiders).chain(silent).chain(members.into_iter().flatten());
     let checks = checks.chain(alarms).chain(links).chain(replicas).chain(archive).chain(own);
     // The remedies for one member need a quorum.
     let needs_quorum = |check: &Check| matches!(check.runbook, Some(runbook::LOST_DISK | runbook::NO_LEADER));

@@ -25,8 +25,10 @@ use fairlead_store::config::Config;
 use super::member::etcdctl::Flags;
 use super::member::location::Location;
 use super::process::{complain, print, runtime};
+use super::runbook;
 use crate::etcd_flags::{self, Request};
 use crate::program;
+use advice::Advice;
 use report::{Check, Level};
 
 /// The arguments of `doctor`.
@@ -79,8 +81,16 @@ async fn check(args: &Args) -> anyhow::Result<Vec<Check>> {
     }
     if let Some(connection) = connection {
         checks.extend(cluster::check(&connection, &config).await);
+    } else if args.connection.has_endpoints() || (args.store.is_empty() && !has_member_variables()) {
+        // A verdict on this machine alone would be taken for one on the store.
+        let advice = Advice::new("setting --endpoints or ETCDCTL_ENDPOINTS", runbook::CONNECTION);
+        checks.push(Check::new("cluster", "not checked", "no endpoint is set").raise(Level::Warn, advice));
     }
     Ok(checks)
+}
+
+fn has_member_variables() -> bool {
+    std::env::vars_os().any(|(name, _)| name.as_encoded_bytes().starts_with(b"ETCD_"))
 }
 
 fn names_only_directories(args: &[OsString]) -> bool {

@@ -3,6 +3,7 @@
 //! Nothing changes until the cluster is known to be able to replace the member. From then on `repair.json` in the data directory
 //! says which member is being replaced, so that a second run continues instead of starting over.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -120,12 +121,14 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     };
     let journal = journal.filter(|journal| !stopped.as_ref().is_some_and(|it| is_outdated(journal, it)));
     let (journal, cluster) = if let Some(journal) = journal {
+        check_flags(args, &journal, &location.data_dir)?;
         eprintln!("continuing the repair in {}", path.display());
         connection.endpoints.extend(journal.endpoints.iter().cloned());
         (journal, survey(&connection).await?)
     } else {
         let stopped = stopped.as_ref().context("the member is running")?;
         if !check_damage(stopped, &location, args.force)? && !args.rejoin && !is_blank(stopped) {
+            check_not_superseded(stopped, &connection).await?;
             eprintln!("no damage found: nothing to do. To replace the member anyway, add --force.");
             return Ok(());
         }
@@ -148,6 +151,33 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         (journal, cluster)
     };
     replace_member(args, &location, stopped, &journal, (connection, cluster)).await
+}
+
+/// Fails if the flags name another member than the unfinished repair, as when a mistake is corrected.
+fn check_flags(args: &Args, journal: &Journal, data_dir: &Path) -> Result<()> {
+    let is_same_set = |urls: &[String]| BTreeSet::from_iter(urls) == BTreeSet::from_iter(&journal.peer_urls);
+    let urls = args.peer_urls.as_deref().map(replace::peer_urls).transpose()?;
+    ensure!(
+        args.name.as_ref().is_none_or(|name| *name == journal.name) && urls.as_deref().is_none_or(is_same_set),
+        "nothing was changed: the unfinished repair in this directory is for {} at {}. To continue it, leave out --name and \
+         --peer-urls. To start over, remove its learner with `etcdctl member remove`, and move the contents of {} away",
+        journal.name.escape_debug(),
+        journal.peer_urls.join(","),
+        data_dir.display()
+    );
+    Ok(())
+}
+
+/// Fails if the endpoints show that a peer was restored as a new cluster, which this intact member cannot join as it is.
+async fn check_not_superseded(stopped: &Stopped, connection: &Connection) -> Result<()> {
+    match survey(connection).await {
+        Ok(cluster) if check_rejoin(stopped, &cluster).is_ok() => bail!(
+            "nothing was changed: no damage is found, but this member's peer now belongs to the new cluster {:x}. To give up \
+             this directory's data and join that cluster, add --rejoin",
+            cluster.cluster_id
+        ),
+        _ => Ok(()),
+    }
 }
 
 /// Prints the damage, and returns whether there is anything to do.

@@ -241,7 +241,8 @@ impl Replacement<'_> {
     async fn promote(&mut self, learner: &pb::Member) -> anyhow::Result<()> {
         // A member publishes its name through the log, so this also covers the transfer of a snapshot.
         if learner.name.is_empty() {
-            self.report(format!("waiting for learner {} to start and receive the data", label(learner)));
+            let urls = learner.peer_ur_ls.join(",");
+            self.report(format!("waiting for learner {} to start at {urls} and receive the data", label(learner)));
             return Ok(());
         }
         match self.client.member_promote(learner.id).await {

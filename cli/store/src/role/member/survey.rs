@@ -12,6 +12,8 @@ pub(crate) struct Survey {
     pub(crate) members: Vec<Surveyed>,
     /// The URLs at which none of these members responds, but another one.
     pub(crate) outsiders: Vec<(String, pb::ResponseHeader)>,
+    /// The endpoints that do not respond and that no member advertises, each with its error.
+    pub(crate) silent: Vec<(String, String)>,
     /// The URL of the voter that has listed them.
     pub(crate) voter: String,
 }
@@ -79,17 +81,22 @@ pub(crate) async fn survey(connection: &Connection) -> anyhow::Result<Survey> {
     let headers = urls.iter().zip(&responses).filter_map(|(url, it)| Some((url.clone(), it.as_ref().ok()?.header?)));
     let is_listed = |id| list.members.iter().any(|member| member.id == id);
     let outsiders = headers.filter(|(_, it)| it.cluster_id != cluster_id || !is_listed(it.member_id)).collect();
-    Ok(Survey { cluster_id, members: members.collect(), outsiders, voter })
+    let is_advertised = |url| list.members.iter().any(|member| member.client_ur_ls.contains(url));
+    let unknown = urls.iter().zip(&responses).filter(|(url, _)| !is_advertised(url));
+    let silent = unknown.filter_map(|(url, it)| Some((url.clone(), format!("{:#}", it.as_ref().err()?)))).collect();
+    Ok(Survey { cluster_id, members: members.collect(), outsiders, silent, voter })
 }
 
 /// Asks one endpoint after the other, since a learner rejects the call. Needs no quorum.
 async fn list(connection: &Connection, urls: &[String]) -> anyhow::Result<(pb::MemberListResponse, String)> {
-    let mut failures = Vec::new();
+    let (mut failures, mut without_voters) = (Vec::new(), None);
     for url in urls {
         match connection.client(std::slice::from_ref(url))?.member_list(false).await {
-            Ok(list) => return Ok((list, url.clone())),
+            Ok(list) if list.members.iter().any(|member| !member.is_learner) => return Ok((list, url.clone())),
+            // From a member that has not received its cluster's data yet.
+            Ok(list) => without_voters = without_voters.or(Some((list, url.clone()))),
             Err(error) => failures.push(format!("{:#}", anyhow::Error::from(error))),
         }
     }
-    anyhow::bail!(failures.join("; "))
+    without_voters.with_context(|| failures.join("; "))
 }

@@ -131,6 +131,10 @@ fn steps(survivors: &[Survivor], first: &Survivor) -> Vec<String> {
     lines.extend(
         survivors.iter().filter(|it| it.position.member != best.position.member).map(|it| it.repair("--rejoin")),
     );
+    if !unseen.is_empty() {
+        let rejoin = format!("{} member repair --rejoin --data-dir DIR", program::name());
+        lines.push(format!("     # for a member that was not compared and still has its old data\n     {rejoin}"));
+    }
     lines.push(format!(
         "     # for a lost disk; USER is the user that runs the member\n     install -d -o USER -g USER -m 700 DIR\n     \
          {} member repair --data-dir DIR --name NAME --peer-urls URLS --endpoints {}",
@@ -175,6 +179,7 @@ mod tests {
     fn a_new_cluster_is_founded_only_without_a_quorum_and_from_the_newest_intact_log() {
         for (survivors, expected, is_founded) in [
             ("1.2.8 2.2.9", "Continue from m (2).\nNot compared: 3, n4 (4), 5.", true),
+            ("1.2.8", "still has its old data", true),
             ("1.2.90 2.3.9", "Continue from m (2)", true),
             ("1.2.8 2.2.8 9.2.9", "Continue from m (9)", true),
             ("1.2.8 1.2.8 2.2.8 3.0.0", "2 of 5", true),

@@ -105,6 +105,33 @@ async fn a_running_cluster_with_mutual_tls_passes_from_inside_and_outside() {
 }
 
 #[tokio::test]
+async fn without_endpoints_or_settings_the_verdict_is_not_ok() {
+    let node = Node::new("http", "");
+    for line in ["", "--endpoints=", "--endpoints= --data-dir=d"] {
+        assert_eq!(doctor(&node, line).await.1("cluster"), ["warn"], "{line}");
+    }
+    assert!(doctor(&node, "--data-dir=d").await.1("cluster").is_empty());
+    let of_member = finish(fairlead(&node, "doctor").env("ETCD_NAME", "a")).await.stdout;
+    assert!(of_member.contains("verdict: ") && !of_member.contains("no endpoint is set"), "{of_member}");
+}
+
+#[tokio::test]
+async fn a_plain_url_of_a_tls_port_is_told_to_use_https() {
+    let pki = Pki::new();
+    let pair = pki.issue(1, "member", "127.0.0.1");
+    let mut node = Node::new("https", &format!("{} {} --unsafe-no-fsync", pair.flags(""), pair.flags("peer-")));
+    node.start().await;
+    for command in ["doctor", "chaos run"] {
+        for scheme in ["", "http://"] {
+            let line = format!("{command} --endpoints={scheme}127.0.0.1:{}", node.client_port);
+            let finished = finish(fairlead(&node, &line).env("HOME", node.path(""))).await;
+            let text = format!("{}{}", finished.stdout, finished.stderr);
+            assert!(finished.status != Some(0) && text.contains("https:// and --cacert"), "{line}: {finished:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_member_of_etcd_that_is_down_fails_the_verdict() {
     let nodes = cluster::<3>();
     let _running = [real_etcd(&nodes[0]), real_etcd(&nodes[1])];

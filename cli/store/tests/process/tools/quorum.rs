@@ -53,6 +53,46 @@ async fn the_steps_of_recover_use_no_revision_twice() {
 }
 
 #[tokio::test]
+async fn mistakes_in_bringing_members_back_are_named() {
+    let [mut survivor, mut intact, mut lost] = started("").await;
+    for node in [&mut survivor, &mut intact, &mut lost] {
+        node.kill().await;
+    }
+    let printed = shell(&survivor, "etcd member repair --salvage --data-dir=d").await;
+    shell(&survivor, line_with(&printed, "snapshot restore")).await;
+    survivor.start().await;
+    let endpoint = url(survivor.client_port);
+    let repair = format!("member repair --data-dir=d --endpoints={endpoint}");
+    let doctor = format!("doctor --endpoints={},{endpoint}", url(lost.client_port));
+    let report = run(&survivor, &doctor, 0, "no member advertises this endpoint").await;
+    assert!(report.contains("verdict: warn"), "{report}");
+
+    run(&intact, &repair, 1, "add --rejoin").await;
+    bring_back(&mut intact, &format!("etcd {repair} --rejoin")).await;
+
+    shell(&lost, "rm -r d; mkdir d").await;
+    let (right, wrong) = (url(lost.peer_port), super::unused_url());
+    let begin = |name: &str, urls: &str| format!("{repair} --no-wait --name={name} --peer-urls={urls}");
+    for expected in ["added learner", "continuing the repair"] {
+        run(&lost, &begin("m2", &wrong), 0, expected).await;
+    }
+    for corrected in [begin("m2", &right), begin("other", &wrong)] {
+        run(&lost, &corrected, 1, &format!("is for m2 at {wrong}")).await;
+    }
+    // The learner is not at its peer URL, so it receives nothing and lists no members.
+    lost.spawn().await;
+    let report = run(&survivor, &doctor, 1, "2 of 2 voting members have a leader").await;
+    assert!(report.contains("to promote a learner") && !report.contains("not in this cluster"), "{report}");
+    lost.kill().await;
+
+    let members = survivor.client().member_list(true).await.unwrap().members;
+    survivor.client().member_remove(members.iter().find(|it| it.is_learner).unwrap().id).await.unwrap();
+    shell(&lost, "mv d unwanted; mkdir d").await;
+    bring_back(&mut lost, &format!("etcd {repair} --name=m2 --peer-urls={right}")).await;
+    run(&survivor, &doctor, 0, "3 of 3 voting members have a leader").await;
+}
+
+#[tokio::test]
 async fn force_new_cluster_acts_again_only_after_a_start_without_it() {
     let [mut node] = started("").await;
     // With a learner, the member keeps its quorum.
