@@ -68,10 +68,14 @@ async fn inject(subject: &dyn Subject, probes: &Probes, id: u64, fault: &Fault, 
         Ok(()) => subject.stop().run_until_cancelled(sleep(fault.length)).await.unwrap_or_default(),
         Err(error) => subject.record_fault(id, FaultStep::Missed { why: format!("its start command {error}") }),
     }
+    let has_started = started.is_ok();
     let witness = || {
         let (figures, was_noticed) = probes.window();
         if was_noticed || fault.may_go_unnoticed {
             subject.record_fault(id, FaultStep::Witnessed { figures });
+        } else if has_started {
+            let hint = "if that is expected, set `may-go-unnoticed: true` on it";
+            subject.show(&format!("fault {:?} had no visible effect; {hint}", fault.name));
         }
     };
     if let Some(end) = &fault.end {

@@ -9,7 +9,7 @@ use crate::config::Invalid;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file cannot be read.
-    #[error("cannot read {}\n  why: {source}\n  try: the path of a readable file", path.display())]
+    #[error("cannot read {}\n  why: {source}\n  try: the path of a readable file; if permission is denied, `chown` to the member's user", path.display())]
     Read {
         /// The file.
         path: PathBuf,

@@ -9,7 +9,7 @@ use http::{Method, StatusCode};
 
 use crate::etcd_flags::{Connection, Release};
 use crate::role::doctor::sampling;
-use crate::role::member::survey::{Survey, label, survey};
+use crate::role::member::survey::{Outsider, Survey, label, survey};
 
 const INVALID_TOKEN: &str = "invalid auth token";
 const AUTH_NOT_ENABLED: &str = "authentication is not enabled";
@@ -36,7 +36,7 @@ impl Remote {
     /// Fails if a member of another cluster responds at one of the URLs, as etcd does after a switch.
     pub(super) async fn open(connection: Connection) -> Result<Remote> {
         let survey = survey(&connection).await?;
-        if let Some((url, other)) = survey.outsiders.first() {
+        if let Some(Outsider { url, header: other, .. }) = survey.outsiders.first() {
             bail!(
                 "nothing was changed: cluster {:x} responds at {url}, and cluster {:x} at another URL. If one is etcd, it may have \
                  acknowledged writes: switch the remaining members with --data-dir. Otherwise check --endpoints",

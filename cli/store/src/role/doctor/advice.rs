@@ -3,6 +3,7 @@
 use fairlead_store::recovery::quoted;
 
 use crate::program;
+use crate::role::member::survey::NO_DATA;
 use crate::role::runbook;
 
 /// What to try after a warning or a failure.
@@ -62,6 +63,26 @@ pub(super) fn no_quorum() -> Advice {
         program::name()
     );
     Advice::new(text, runbook::LOST_QUORUM)
+}
+
+/// The endpoints belong to several clusters. The first of them need not be the one to keep.
+pub(super) fn two_clusters() -> Advice {
+    let text = "checking --endpoints; after a recovery, stopping the members of the cluster that has no leader, and bringing \
+                them back with `member repair --rejoin`";
+    Advice::new(text, runbook::LOST_QUORUM)
+}
+
+/// None of `urls` has listed the members.
+pub(super) fn no_member_list(error: &str, urls: &[String]) -> Advice {
+    let text = if error.contains(NO_DATA) || error.contains("not supported for learner") {
+        "adding a running voting member to --endpoints"
+    } else if urls.iter().any(|url| url.starts_with("http://")) {
+        // A TLS port ends a plain connection with errors that do not name TLS, such as a broken pipe.
+        "https:// and --cacert if the members use TLS, or else checking --endpoints and --user"
+    } else {
+        "checking --endpoints, the TLS flags and --user"
+    };
+    Advice::new(text, runbook::CONNECTION)
 }
 
 pub(super) fn full_disk() -> Advice {

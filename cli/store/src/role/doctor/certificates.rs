@@ -105,6 +105,8 @@ fn check_use(each: &Use<'_>, now: i64) -> anyhow::Result<Vec<Check>> {
     let pair = || anyhow::Ok(certified_key(chain.clone(), &PrivateKey::from_pem(&std::fs::read(each.key)?)?)?);
     checks.push(match pair() {
         Ok(_) => Check::new("cert-key", each.key.display(), "matches the certificate"),
+        Err(error) if error.is::<std::io::Error>() => Check::new("cert-key", each.key.display(), error)
+            .raise(Level::Fail, "checking the path; if permission is denied, `chown` to the member's user"),
         Err(error) => Check::new("cert-key", each.key.display(), error)
             .raise(Level::Fail, format!("the key that {subject} was issued for")),
     });

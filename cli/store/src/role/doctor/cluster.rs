@@ -10,7 +10,7 @@ use super::release::{self, Release};
 use super::report::{Check, Level};
 use super::{alarms, archive, certificates, links, network, replicas, sampling};
 use crate::etcd_flags::Connection;
-use crate::role::member::survey::{Surveyed, label, survey};
+use crate::role::member::survey::{Outsider, Surveyed, label, survey};
 use crate::role::runbook;
 
 pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check> {
@@ -23,12 +23,7 @@ pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check
                 Some(Check { level: Level::Fail, advice: Some(text), runbook, .. }) => {
                     Advice { text: text.clone(), runbook: *runbook }
                 }
-                // A TLS port ends a plain connection with errors that do not name TLS, such as a broken pipe.
-                _ if connection.urls().iter().any(|url| url.starts_with("http://")) => Advice::new(
-                    "https:// and --cacert if the members use TLS, or else checking --endpoints and --user",
-                    runbook::CONNECTION,
-                ),
-                _ => Advice::new("checking --endpoints, the TLS flags and --user", runbook::CONNECTION),
+                _ => advice::no_member_list(&format!("{error:#}"), &connection.urls()),
             };
             return own.into_iter().chain([check.raise(Level::Fail, advice)]).collect();
         }
@@ -38,7 +33,13 @@ pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check
     let has_quorum = healthy > all / 2;
     // Members that reject new connections may still have their quorum.
     let has_expired = voters.iter().any(|each| each.status.as_ref().is_err_and(|error| advice::is_about_expiry(error)));
-    let without_quorum = if has_expired { advice::renew_certificate() } else { advice::no_quorum() };
+    let without_quorum = if has_expired {
+        advice::renew_certificate()
+    } else if survey.outsiders.iter().any(|it| it.has_leader) {
+        advice::two_clusters()
+    } else {
+        advice::no_quorum()
+    };
     let odd_number = if survey.members.len() > all {
         "an odd number of voting members; to promote a learner, run its `member repair` or `member replace` again"
     } else {
@@ -59,14 +60,14 @@ pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check
     let (links, replicas) = tokio::join!(links::check(&survey, connection), replicas::check(&survey, connection));
     let alarms = alarms::check(&survey, &replicas);
     let archive = archive::check(&survey, connection).await;
-    let outsiders = survey.outsiders.iter().map(|(url, it)| {
-        let finding = format!("not in this cluster: member {:x} of cluster {:x}", it.member_id, it.cluster_id);
-        Check::new("cluster", url, finding)
-            .raise(Level::Fail, "checking --endpoints; after a recovery, stopping the old cluster's members")
+    let outsiders = survey.outsiders.iter().map(|Outsider { url, header, has_leader }| {
+        let (member, cluster, leader) = (header.member_id, header.cluster_id, if *has_leader { "a" } else { "no" });
+        let finding = format!("not in this cluster: member {member:x} of cluster {cluster:x}, with {leader} leader");
+        Check::new("cluster", url, finding).raise(Level::Fail, advice::two_clusters())
     });
     let silent = survey.silent.iter().map(|(url, error)| {
         Check::new("cluster", url, format!("no member advertises this endpoint, and it does not respond: {error}"))
-            .raise(Level::Warn, "bringing its member back, or correcting --endpoints")
+            .raise(Level::Warn, "bringing its member back, or correcting the URL's scheme, host or port")
     });
     let checks =
         std::iter::once(quorum).chain(mixed).chain(outsiders).chain(silent).chain(members.into_iter().flatten());

@@ -64,7 +64,7 @@ fn readiness(subject: &str, page: anyhow::Result<Vec<u8>>) -> Check {
 fn compare(replica: &Replica, all: &[Replica], revision: i64) -> Check {
     let check = |finding: String| Check::new("hash", &replica.ready.subject, finding);
     let repair = advice::other_data();
-    let again = "running this again; a large store needs a higher --command-timeout";
+    let again = "running this again once all members are ready; a large store needs a higher --command-timeout";
     let own = match &replica.hash {
         Ok(own) => own,
         Err(error) if replica.ready.level == Level::Ok && error.contains("future revision") => {

@@ -93,7 +93,11 @@ impl Journal {
 }
 
 pub(super) async fn run(args: &Args) -> Result<()> {
-    ensure!(args.data_dir.is_dir(), "{} is not a directory", args.data_dir.display());
+    ensure!(
+        args.data_dir.is_dir(),
+        "{} is not a directory; on a new disk, create it with `install -d -o USER -g USER -m 700 DIR`",
+        args.data_dir.display()
+    );
     let location = Location::new(&args.data_dir, args.wal_dir.as_deref());
     let path = location.data_dir.join(JOURNAL);
     if args.salvage.is_requested {
@@ -160,7 +164,8 @@ fn check_flags(args: &Args, journal: &Journal, data_dir: &Path) -> Result<()> {
     ensure!(
         args.name.as_ref().is_none_or(|name| *name == journal.name) && urls.as_deref().is_none_or(is_same_set),
         "nothing was changed: the unfinished repair in this directory is for {} at {}. To continue it, leave out --name and \
-         --peer-urls. To start over, remove its learner with `etcdctl member remove`, and move the contents of {} away",
+         --peer-urls. To start over, stop the member, remove its learner with `etcdctl member remove`, and move the contents \
+         of {} away",
         journal.name.escape_debug(),
         journal.peer_urls.join(","),
         data_dir.display()

@@ -6,16 +6,25 @@ use futures::future::join_all;
 
 use crate::etcd_flags::Connection;
 
+/// Why an endpoint that lists no voter is passed over.
+pub(crate) const NO_DATA: &str = "has not received its cluster's data";
+
 /// A cluster as one of its members lists it.
 pub(crate) struct Survey {
     pub(crate) cluster_id: u64,
     pub(crate) members: Vec<Surveyed>,
-    /// The URLs at which none of these members responds, but another one.
-    pub(crate) outsiders: Vec<(String, pb::ResponseHeader)>,
+    pub(crate) outsiders: Vec<Outsider>,
     /// The endpoints that do not respond and that no member advertises, each with its error.
     pub(crate) silent: Vec<(String, String)>,
     /// The URL of the voter that has listed them.
     pub(crate) voter: String,
+}
+
+/// A member that responds at one of the URLs, and is not among the listed ones.
+pub(crate) struct Outsider {
+    pub(crate) url: String,
+    pub(crate) header: pb::ResponseHeader,
+    pub(crate) has_leader: bool,
 }
 
 pub(crate) struct Surveyed {
@@ -65,7 +74,7 @@ pub(crate) async fn survey(connection: &Connection) -> anyhow::Result<Survey> {
     };
     let responses = join_all(urls.iter().map(ask).collect::<Vec<_>>()).await;
     let status_of = |member: &pb::Member| {
-        let mut failure = "it has not started".to_owned();
+        let mut failure = format!("it has not started at {}", member.peer_ur_ls.join(","));
         for (url, response) in urls.iter().zip(&responses) {
             let is_own = |header: pb::ResponseHeader| (header.cluster_id, header.member_id) == (cluster_id, member.id);
             match response {
@@ -78,9 +87,13 @@ pub(crate) async fn survey(connection: &Connection) -> anyhow::Result<Survey> {
         Err(failure)
     };
     let members = list.members.iter().map(|member| Surveyed { status: status_of(member), member: member.clone() });
-    let headers = urls.iter().zip(&responses).filter_map(|(url, it)| Some((url.clone(), it.as_ref().ok()?.header?)));
+    let responding = urls.iter().zip(&responses).filter_map(|(url, response)| {
+        let status = response.as_ref().ok()?;
+        Some(Outsider { url: url.clone(), header: status.header?, has_leader: status.leader != 0 })
+    });
     let is_listed = |id| list.members.iter().any(|member| member.id == id);
-    let outsiders = headers.filter(|(_, it)| it.cluster_id != cluster_id || !is_listed(it.member_id)).collect();
+    let outsiders =
+        responding.filter(|it| it.header.cluster_id != cluster_id || !is_listed(it.header.member_id)).collect();
     let is_advertised = |url| list.members.iter().any(|member| member.client_ur_ls.contains(url));
     let unknown = urls.iter().zip(&responses).filter(|(url, _)| !is_advertised(url));
     let silent = unknown.filter_map(|(url, it)| Some((url.clone(), format!("{:#}", it.as_ref().err()?)))).collect();
@@ -89,14 +102,13 @@ pub(crate) async fn survey(connection: &Connection) -> anyhow::Result<Survey> {
 
 /// Asks one endpoint after the other, since a learner rejects the call. Needs no quorum.
 async fn list(connection: &Connection, urls: &[String]) -> anyhow::Result<(pb::MemberListResponse, String)> {
-    let (mut failures, mut without_voters) = (Vec::new(), None);
+    let mut failures = Vec::new();
     for url in urls {
         match connection.client(std::slice::from_ref(url))?.member_list(false).await {
             Ok(list) if list.members.iter().any(|member| !member.is_learner) => return Ok((list, url.clone())),
-            // From a member that has not received its cluster's data yet.
-            Ok(list) => without_voters = without_voters.or(Some((list, url.clone()))),
+            Ok(_) => failures.push(format!("the member at {url} {NO_DATA}")),
             Err(error) => failures.push(format!("{:#}", anyhow::Error::from(error))),
         }
     }
-    without_voters.with_context(|| failures.join("; "))
+    anyhow::bail!(failures.join("; "))
 }

@@ -67,10 +67,17 @@ async fn mistakes_in_bringing_members_back_are_named() {
     let report = run(&survivor, &doctor, 0, "no member advertises this endpoint").await;
     assert!(report.contains("verdict: warn"), "{report}");
 
+    intact.spawn().await;
+    let old_first = format!("doctor --endpoints={},{endpoint}", url(intact.client_port));
+    let report = run(&survivor, &old_first, 1, "with a leader").await;
+    assert!(report.contains("--rejoin") && !report.contains("member recover"), "{report}");
+    intact.kill().await;
     run(&intact, &repair, 1, "add --rejoin").await;
     bring_back(&mut intact, &format!("etcd {repair} --rejoin")).await;
 
-    shell(&lost, "rm -r d; mkdir d").await;
+    shell(&lost, "rm -r d").await;
+    run(&lost, &repair, 1, "install -d").await;
+    shell(&lost, "mkdir d").await;
     let (right, wrong) = (url(lost.peer_port), super::unused_url());
     let begin = |name: &str, urls: &str| format!("{repair} --no-wait --name={name} --peer-urls={urls}");
     for expected in ["added learner", "continuing the repair"] {
@@ -83,6 +90,7 @@ async fn mistakes_in_bringing_members_back_are_named() {
     lost.spawn().await;
     let report = run(&survivor, &doctor, 1, "2 of 2 voting members have a leader").await;
     assert!(report.contains("to promote a learner") && !report.contains("not in this cluster"), "{report}");
+    run(&survivor, &format!("doctor --endpoints={}", url(lost.client_port)), 1, "adding a running voting member").await;
     lost.kill().await;
 
     let members = survivor.client().member_list(true).await.unwrap().members;
