@@ -55,16 +55,28 @@ async fn first_success(client: &Client, is_watch: bool) -> Option<u64> {
 #[tokio::test(start_paused = true)]
 async fn client_leaves_a_connection_that_only_fails_or_hangs() {
     for is_watch in [false, true] {
-        for code in [Some(500), Some(504), Some(429), None] {
-            assert_eq!(first_success(&client(1, code).0, is_watch).await, Some(3), "{code:?}");
+        for (code, second) in [(Some(500), 1), (Some(504), 1), (Some(429), 3), (None, 3)] {
+            assert_eq!(first_success(&client(1, code).0, is_watch).await, Some(second), "{code:?}");
         }
-        assert_eq!(first_success(&client(8, Some(500)).0, is_watch).await, Some(24));
-        for (code, expected) in [(404, 1), (409, 1), (500, 11)] {
+        assert_eq!(first_success(&client(8, Some(500)).0, is_watch).await, Some(16));
+        for (code, expected) in [(404, 1), (409, 1), (429, 11), (500, 12)] {
             let (client, connections) = client(usize::MAX, Some(code));
             assert_eq!(first_success(&client, is_watch).await, None);
             assert_eq!(connections.load(Ordering::Relaxed), expected, "{code}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn caller_that_backs_off_gets_past_two_failing_connections_within_five_seconds() {
+    let (client, start) = (client(2, Some(500)).0, Instant::now());
+    // As the node agent does with a pod's status.
+    let mut pause = Duration::from_millis(50);
+    while client.get_raw("/".into(), String::new(), "*/*").await.is_err() {
+        sleep(pause).await;
+        pause *= 2;
+    }
+    assert!(start.elapsed() < 5 * SECOND, "{:?}", start.elapsed());
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,7 +3,7 @@
 //! An HTTP/2 server takes a hundred streams on a connection, or a few more, and lets the next one wait until another ends;
 //! a watch does not end. So short requests share one lane, and watches go to others, [`WATCHES_MAX`] to each.
 //! Promises: no watch makes a request wait; a connection whose other end is silent for [`PING_INTERVAL`] + [`PING_TIME_MAX`]
-//! is given up; one on which requests have only failed or hung for [`LEAVE_AFTER`] gets no more, since a
+//! is given up; one on which requests have only failed or hung for at most [`LEAVE_AFTER`] gets no more, since a
 //! load balancer may lead a new one to another server. Does not: retry.
 //! Source: client-go `util/net/http.go` (pings), RFC 9113 §6.5.2 (the hundred).
 
@@ -37,6 +37,13 @@ const PING_TIME_MAX: Duration = Duration::from_secs(8);
 /// How long a connection may bring no good response.
 const LEAVE_AFTER: Duration = Duration::from_secs(3);
 
+/// The same early in a stall, for a connection that has responded with a server error and so is not merely slow. Callers back
+/// off meanwhile, so a second new connection would otherwise come only after twice [`LEAVE_AFTER`].
+const LEAVE_FAILING_AFTER: Duration = Duration::from_secs(1);
+
+/// After this long, all servers probably fail.
+const EARLY_STALL: Duration = Duration::from_secs(5);
+
 /// A balancer may lead one new connection after another to the same server, so this many are tried before they become rarer.
 const QUICK_RECONNECTS: u32 = 8;
 
@@ -56,12 +63,15 @@ struct Lane {
     streams: Arc<()>,
     /// Runs from a request until the next good response. It outlasts the connections that are left meanwhile.
     stall: Stall,
+    /// Whether this connection's last response was a server error.
+    is_failing: Arc<AtomicBool>,
 }
 
 impl Lane {
     async fn request(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>, legacy::Error> {
         self.stall.begin();
         let response = self.client.request(request.map(Body::new)).await?;
+        self.is_failing.store(response.status().is_server_error(), Ordering::Relaxed);
         if !response.status().is_server_error() && response.status() != StatusCode::TOO_MANY_REQUESTS {
             self.stall.end();
         }
@@ -122,7 +132,9 @@ impl Lanes {
     /// This lane, on a new connection if its present one only fails. Open streams go on.
     fn usable(&self, slot: &mut Lane) -> Lane {
         let stays = self.stays.load(Ordering::Relaxed) || planted::is(Bug::StayOnFailingConnection);
-        if slot.stall.takes_step(LEAVE_AFTER, QUICK_RECONNECTS) && !stays {
+        let fails_early = slot.is_failing.load(Ordering::Relaxed) && slot.stall.duration() < EARLY_STALL;
+        let patience = if fails_early { LEAVE_FAILING_AFTER } else { LEAVE_AFTER };
+        if slot.stall.takes_step(patience, QUICK_RECONNECTS) && !stays {
             tracing::info!(duration = ?slot.stall.duration(), "no request to the apiserver succeeds; opening another connection");
             *slot = Lane { stall: slot.stall.clone(), ..lane(self.connector.clone()) };
         }
@@ -158,5 +170,5 @@ fn lane(connector: Connector) -> Lane {
         async move { dials.dial(Box::pin(connector.open(uri))).await }
     };
     let client = Pool::new(&builder, client::Connector::negotiating(dial));
-    Lane { client, streams: Arc::new(()), stall: Stall::default() }
+    Lane { client, streams: Arc::new(()), stall: Stall::default(), is_failing: Arc::default() }
 }
