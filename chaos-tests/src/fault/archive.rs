@@ -5,10 +5,12 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 use std::{fs, io};
 
 use futures::future::try_join_all;
 use tokio::sync::OwnedMutexGuard;
+use tokio::time::{Instant, sleep};
 
 use super::{Error, Fault, Ground, figures};
 use crate::history::{Figures, Put, Request, Txn};
@@ -23,6 +25,10 @@ const LINK: &str = "destination";
 const UP: &str = "destination.up";
 const DOWN: &str = "destination.down";
 const FAILURES: &str = "fairlead_archive_failures_total";
+const RESTORABLE: &str = "fairlead_archive_restorable_revision";
+const REVISION: &str = "etcd_debugging_mvcc_current_revision";
+/// What the scenario plans between its last kill and the overflow.
+const CATCH_UP_MAX: Duration = Duration::from_secs(23);
 
 /// The archive of the cluster in `dir`.
 pub(crate) fn location(dir: &Path) -> PathBuf {
@@ -66,7 +72,7 @@ impl Fault for Archive {
     }
 
     async fn witness(&mut self, ground: &Ground) -> Result<Figures, Error> {
-        match by_process(ground, "fairlead_archive_restorable_revision").await.into_values().max() {
+        match by_process(ground, RESTORABLE).await.into_values().max() {
             None | Some(0) => Err(Error::NoEffect("no member reports a restorable revision".to_owned())),
             Some(revision) => Ok(figures([("restorable_revision", revision)])),
         }
@@ -89,6 +95,16 @@ impl Outage {
     }
 }
 
+/// Waits until the archive has the present revision, so that a gap begins with the outage that follows. On a slow machine an
+/// earlier kill ends late, and the new leader still waits for the old one. An archive that does not catch up is left to the checker.
+async fn await_archived(ground: &Ground) {
+    let highest = async |metric| by_process(ground, metric).await.into_values().max();
+    let (revision, deadline) = (highest(REVISION).await, Instant::now() + CATCH_UP_MAX);
+    while highest(RESTORABLE).await < revision && Instant::now() < deadline {
+        sleep(Duration::from_millis(200)).await;
+    }
+}
+
 /// Fills the log but not the store: each value is in the branch of a transaction that is not taken.
 async fn flood(ground: &Ground, mut mib: u32) -> Result<(), Error> {
     let mut session = ground.session(ground.leader().await.map_or(0, |name| ground.index(&name)))?;
@@ -104,6 +120,9 @@ async fn flood(ground: &Ground, mut mib: u32) -> Result<(), Error> {
 impl Fault for Outage {
     async fn apply(&mut self, ground: &Ground, _: &[String]) -> Result<Figures, Error> {
         self.turn = Some(Arc::clone(&ground.archive_outage).lock_owned().await);
+        if self.flood_mib > UNARCHIVED_MIB_MAX {
+            await_archived(ground).await;
+        }
         self.failures_before = by_process(ground, FAILURES).await;
         let began_ms = ground.recorder.now() / 1_000_000;
         switch(ground, DOWN)?;
