@@ -3,7 +3,7 @@
 //! An HTTP/2 server takes a hundred streams on a connection, or a few more, and lets the next one wait until another ends;
 //! a watch does not end. So short requests share one lane, and watches go to others, [`WATCHES_MAX`] to each.
 //! Promises: no watch makes a request wait; a connection whose other end is silent for [`PING_INTERVAL`] + [`PING_TIME_MAX`]
-//! is given up; one on which requests have only failed or hung for at most [`LEAVE_AFTER`] gets no more, since a
+//! is given up; one on which requests have only failed or hung for [`LEAVE_AFTER`] gets no more, since a
 //! load balancer may lead a new one to another server. Does not: retry.
 //! Source: client-go `util/net/http.go` (pings), RFC 9113 §6.5.2 (the hundred).
 
@@ -37,11 +37,11 @@ const PING_TIME_MAX: Duration = Duration::from_secs(8);
 /// How long a connection may bring no good response.
 const LEAVE_AFTER: Duration = Duration::from_secs(3);
 
-/// The same early in a stall, for a connection that has responded with a server error and so is not merely slow. Callers back
-/// off meanwhile, so a second new connection would otherwise come only after twice [`LEAVE_AFTER`].
+/// Replaces [`LEAVE_AFTER`] during [`EARLY_STALL`] if the connection's last response was a server error. Such a server is not
+/// merely slow, and the balancer may lead the next connection to it again.
 const LEAVE_FAILING_AFTER: Duration = Duration::from_secs(1);
 
-/// After this long, all servers probably fail.
+/// The first part of a stall. If it lasts longer, all servers are probably failing, and new connections help little.
 const EARLY_STALL: Duration = Duration::from_secs(5);
 
 /// A balancer may lead one new connection after another to the same server, so this many are tried before they become rarer.
