@@ -16,7 +16,7 @@ NONE_LOST = r" (?P<rounds>\d+) rounds.* (?P<changes>\d+) acknowledged changes, n
 ROUNDS = "{rounds} rounds, {changes:,} acknowledged changes, none lost"
 PLANTED = r"(?P<found>[1-9]\d*) of (?P<planted>\d+) planted bugs found"
 FOUND = "{found} of {planted} found"
-BESIDE_KUBERNETES = ["withheld-pod-events-long", "paused-leader", "restore-under-apiserver", "stale-scheduler-cache"]
+BESIDE_KUBERNETES = ["withheld-pod-events-long", "paused-leader", "stale-scheduler-cache"]
 # They would change what a step runs.
 OVERRIDES = ("FAIRLEAD_PLANTED", "FAIRLEAD_QUICK", "FAIRLEAD_SEED", "SIMULATION_")
 

@@ -94,6 +94,8 @@ pub struct Config {
     pub auto_compaction: AutoCompaction,
     /// Revisions removed in one step of a compaction. Default 1,000 (etcd).
     pub compaction_batch_limit: u32,
+    /// `--v2-deprecation=write-only-drop-data`: the import of etcd's data directory may leave out keys of the v2 API.
+    pub drops_v2_keys: bool,
     /// Pause between two steps of a compaction. Default 10 ms (etcd).
     #[serde(with = "duration")]
     pub compaction_sleep_interval: Duration,
@@ -192,6 +194,7 @@ impl Default for Config {
             quota_backend_bytes: 0,
             auto_compaction: AutoCompaction::Off,
             compaction_batch_limit: 1_000,
+            drops_v2_keys: false,
             compaction_sleep_interval: Duration::from_millis(10),
             watch_progress_notify_interval: Duration::from_secs(600),
             grpc_keepalive_interval: Duration::from_secs(2 * 60 * 60),

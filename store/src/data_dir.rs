@@ -13,10 +13,13 @@
 //! Promises: the directory of another member of this cluster, an etcd directory, and a log that has gone missing are refused
 //! with the reason. What is on disk wins over the bootstrap flags; a difference is logged.
 
+pub(crate) mod birth;
 pub(crate) mod disks;
 pub(crate) mod identity;
 pub(crate) mod log_dir;
+mod modes;
 mod occupant;
+mod past;
 pub(crate) mod problem;
 
 use std::fs::{self, File};
@@ -31,6 +34,7 @@ use crate::member::{cluster_id, member_id};
 
 pub use disks::{UNUSED_WAL_DISK_ADVICE, unused_wal_disk};
 pub use occupant::{Occupant, has_log, occupant};
+pub(crate) use past::{Past, founder_ids};
 use problem::{Part, Problem};
 
 /// The form of IDENTITY that this binary writes.
@@ -265,6 +269,7 @@ impl DataDir {
             self.log_lock = lock_log(&config.data_dir, &self.log)?;
         }
         make(&self.snap)?;
+        modes::close_all(&config.data_dir, &self.state, &self.log);
         remove_incoming(&self.snap)?;
         guard_against_etcd(&config.data_dir);
         Ok(())

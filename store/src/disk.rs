@@ -25,8 +25,8 @@ pub const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Bytes kept free where the configuration says nothing: two log segments, a flush of the state and room to compact.
 pub const RESERVE_BYTES_DEFAULT: u64 = 256 * 1024 * 1024;
 
-/// At most this part of the device is kept as a reserve, so that a small volume can be used at all.
-const RESERVE_DEVICE_PART_MAX: u64 = 20;
+/// A small device keeps a twentieth, but this much up to a quarter: a compaction frees whole files, and first copies from them.
+const SMALL_RESERVE_BYTES: u64 = 64 << 20;
 /// Space is also tight below this, or below a quarter of a small device, whose reserve can fill between two samples.
 const TIGHT_BYTES: u64 = 256 << 20;
 
@@ -48,13 +48,13 @@ pub struct Reserve {
 }
 
 impl Reserve {
-    /// Keeps `bytes` free on the device of `folder`, or a twentieth of it where that is less. 0 keeps nothing.
+    /// Keeps `bytes` free on the device of `folder`, or less on a small one. 0 keeps nothing.
     #[must_use]
     pub fn new(folder: &Path, bytes: u64) -> Reserve {
         Reserve::on_each(vec![folder.into()], bytes)
     }
 
-    /// Like [`Reserve::new`]; it is low if any of the devices is.
+    /// Like [`Reserve::new`], for the data's folder and then the log's. It is low if either device is.
     pub(crate) fn on_each(folders: Vec<PathBuf>, bytes: u64) -> Reserve {
         Reserve {
             shared: Arc::new(Shared {
@@ -116,18 +116,40 @@ impl Reserve {
         Ok((is_low, is_news))
     }
 
-    /// Whether each device would still have twice its reserve with `bytes` more on it. Blocks.
+    /// Whether the data's device would still have twice its reserve with `bytes` more on it. Blocks.
     pub(crate) fn can_spare(&self, bytes: u64) -> bool {
         self.require_spare(bytes, "").is_ok()
     }
 
+    /// Whether the log's device has twice its reserve. Blocks.
+    pub(crate) fn log_has_room(&self) -> bool {
+        self.shared.folders.last().is_some_and(|log| self.require_spare_in(log, 0, "").is_ok())
+    }
+
     /// Like [`Reserve::can_spare`], with an error like that of [`require_space`]. The needed size includes the reserve.
     pub(crate) fn require_spare(&self, bytes: u64, purpose: &str) -> io::Result<()> {
-        self.shared.folders.iter().try_for_each(|folder| {
-            let stat = rustix::fs::statvfs(folder)?;
-            let reserve = self.shared.bytes.min(stat.f_blocks * stat.f_frsize / RESERVE_DEVICE_PART_MAX);
-            space::require_within(stat.f_bavail * stat.f_frsize, bytes.saturating_add(2 * reserve), purpose)
-        })
+        self.require_spare_in(&self.shared.folders[0], bytes, purpose)
+    }
+
+    fn require_spare_in(&self, folder: &Path, bytes: u64, purpose: &str) -> io::Result<()> {
+        let (free, reserve) = self.free_and_reserve(folder)?;
+        space::require_within(free, bytes.saturating_add(2 * reserve), purpose)
+    }
+
+    /// The free bytes of the data's device, and its reserve. Blocks.
+    pub(crate) fn for_data(&self) -> Option<(u64, u64)> {
+        self.free_and_reserve(&self.shared.folders[0])
+            .ok()
+            .map(|(free, reserve)| (simulated::free_bytes(free), reserve))
+    }
+
+    fn of_device(&self, size: u64) -> u64 {
+        self.shared.bytes.min((size / 20).max(SMALL_RESERVE_BYTES.min(size / 4)))
+    }
+
+    fn free_and_reserve(&self, folder: &Path) -> io::Result<(u64, u64)> {
+        let stat = rustix::fs::statvfs(folder)?;
+        Ok((stat.f_bavail * stat.f_frsize, self.of_device(stat.f_blocks * stat.f_frsize)))
     }
 
     #[cfg(test)]
@@ -137,13 +159,11 @@ impl Reserve {
 
     /// Takes the free bytes and the size of each device.
     fn judge_all(&self, devices: &[(u64, u64)]) -> (bool, bool) {
-        let is_tight = |&(free, size): &(u64, u64)| {
-            free < (2 * self.shared.bytes.min(size / RESERVE_DEVICE_PART_MAX)).max(TIGHT_BYTES.min(size / 4))
-        };
+        let is_tight = |&(free, size): &(u64, u64)| free < (2 * self.of_device(size)).max(TIGHT_BYTES.min(size / 4));
         self.shared.is_tight.store(devices.iter().any(is_tight), Ordering::Relaxed);
         let was_low = self.low();
         let is_low = |&(free, size): &(u64, u64)| {
-            let reserve = self.shared.bytes.min(size / RESERVE_DEVICE_PART_MAX);
+            let reserve = self.of_device(size);
             free < if was_low { reserve + reserve / 2 } else { reserve }
         };
         let low = self.shared.starving.load(Ordering::Acquire) || devices.iter().any(is_low);
@@ -188,8 +208,8 @@ mod tests {
         let reserve = Reserve::new(Path::new("/"), 100);
         let judged: Vec<bool> = [150, 100, 99, 100, 149, 150].map(|free| reserve.judge(free, 10_000).0).into();
         assert_eq!(judged, [false, false, true, true, true, false]);
-        assert!(!reserve.judge(51, 1_000).0, "a small device keeps a twentieth");
-        assert!(reserve.judge(49, 1_000).1, "news");
+        assert!(!reserve.judge(51, 200).0, "a small device keeps a quarter");
+        assert!(reserve.judge(49, 200).1, "news");
     }
 
     #[test]
@@ -229,7 +249,7 @@ mod tests {
     fn each_device_keeps_its_own_reserve() {
         let reserve = Reserve::new(Path::new("/"), 100);
         let low = [(100, 50), (900, 49), (149, 900), (150, 75)]
-            .map(|(data, log)| reserve.judge_all(&[(data, 10_000), (log, 1_000)]).0);
+            .map(|(data, log)| reserve.judge_all(&[(data, 10_000), (log, 200)]).0);
         assert_eq!(low, [false, true, true, false]);
     }
 }

@@ -18,10 +18,12 @@ pub mod failpoints;
 pub mod fence;
 mod files;
 pub mod formats;
+mod founding;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 pub mod http;
 pub mod integrity;
+pub mod jump;
 pub mod lease;
 pub mod log;
 pub mod member;

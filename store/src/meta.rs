@@ -28,6 +28,9 @@ pub(crate) const DOWNGRADE: &[u8] = b"downgrade";
 /// Key of the archive's record: its generation u64, big-endian, and JSON.
 pub(crate) const ARCHIVE: &[u8] = b"archive";
 
+/// Key of the timeline and the public keys of the archive of the state that was restored, as JSON.
+pub(crate) const ARCHIVE_ORIGIN: &[u8] = b"archive-origin";
+
 /// Front of the keys of the table of applied batches. A member id and a boot number follow.
 pub(crate) const BATCHES: &[u8] = b"batch/";
 

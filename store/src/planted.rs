@@ -88,7 +88,7 @@ pub enum NamedBug {
     RenewalKeepsCheckpoint,
     /// priority-ignores-links: leadership moves to a preferred member that reaches only the leader.
     PriorityIgnoresLinks,
-    /// bump-overtakes-clock: a lone member's restore takes the higher of the clock and a round revision.
+    /// bump-overtakes-clock: a jump of the revision takes the higher of the clock and a fixed step.
     BumpOvertakesClock,
     /// archive-trusts-itself: a leader never notices that files which it has uploaded are gone.
     ArchiveTrustsItself,

@@ -16,6 +16,7 @@ use crate::apply::requests;
 use crate::config::Config;
 use crate::data_dir::{self, DataDir};
 use crate::engine::{self, Batch, Engine, Family, rocks, schema};
+use crate::jump::{Mark, REVISION_MAX};
 use crate::log::{self, Log, LogId, RealDisk};
 use crate::member::version;
 use crate::migration::{self, Digest, Progress};
@@ -71,10 +72,13 @@ pub struct Options {
     /// Stands for the file's hash when members compare what they were restored from. The files of one point of an archive
     /// differ in what a restore drops.
     pub content_id: Option<u32>,
+    /// The highest revision that clients are known to have seen. The cluster jumps above it at its first start.
+    pub known_revision: i64,
+    /// Compacts at the snapshot's revision, so that every watcher from before it lists again.
+    pub compacts: bool,
+    /// Leaves out the jump, for a store that continues one which has made no revision since the snapshot.
+    pub keeps_revision: bool,
 }
-
-/// The highest revision that a bump may reach; the rest of the range is left for writes.
-const BUMPED_REVISION_MAX: i64 = i64::MAX / 2;
 
 /// The keys of `Family::Meta` for a downgrade and a change of members that the old cluster had begun.
 const UNFINISHED_CHANGES: [&[u8]; 2] = [meta::DOWNGRADE, meta::MEMBER_CHANGE];
@@ -106,7 +110,7 @@ pub fn engine() -> OpenEngine {
 /// The form of a verified file.
 enum Form {
     Etcd(Summary),
-    Fairlead(Summary),
+    Fairlead,
 }
 
 /// Fills the data directory that `config` names (`data_dir`, `name`, `initial_cluster`, token) from the file at `snapshot`.
@@ -152,16 +156,6 @@ pub fn restore_with(snapshot: &Path, config: &Config, engine: OpenEngine, option
     restored
 }
 
-/// The revision of a snapshot, which is verified as for a restore with a bump. Blocks.
-///
-/// # Errors
-/// If such a restore would reject the file.
-pub fn revision_of(snapshot: &Path, skip_hash_check: bool) -> Result<i64, Error> {
-    let (Form::Etcd(summary) | Form::Fairlead(summary)) =
-        verify(snapshot, Options { bump_revision: 1, skip_hash_check, ..Options::default() })?;
-    Ok(summary.header.revision)
-}
-
 /// Gives the user `root` of a restored data directory this password, also if it had none. Does nothing without such a user. Blocks.
 ///
 /// It bypasses Raft, so the member must be its cluster's only one, and never have started.
@@ -183,12 +177,13 @@ fn verify(snapshot: &Path, options: Options) -> Result<Form, snapshot_file::Erro
         return Ok(Form::Etcd(inspected.summary));
     }
     let history = options.bump_revision == 0 || !options.skip_hash_check;
-    let verified = snapshot_file::verify_scope(snapshot, Scope { digest: !options.skip_hash_check, history })?;
-    Ok(Form::Fairlead(verified.summary))
+    snapshot_file::verify_scope(snapshot, Scope { digest: !options.skip_hash_check, history })?;
+    Ok(Form::Fairlead)
 }
 
 /// Loads the file and bumps the revision.
-fn load(snapshot: &Path, form: Form, engine: &dyn Engine, options: Options) -> Result<Summary, Error> {
+fn load(snapshot: &Path, form: Form, state: &Arc<dyn Engine>, options: Options) -> Result<Summary, Error> {
+    let engine = &**state;
     let Options { bump_revision: bump, skip_hash_check, progress, .. } = options;
     let Form::Etcd(summary) = form else {
         let summary =
@@ -197,18 +192,31 @@ fn load(snapshot: &Path, form: Form, engine: &dyn Engine, options: Options) -> R
             let mut batch = Batch::default();
             mvcc::bump_revision(engine, bump, &mut batch)?;
             engine.write(batch)?;
+        } else if options.compacts {
+            compact(state, summary.header.revision)
+                .map_err(|error| engine::Error::Io { operation: "compaction", reason: error.to_string() })?;
         }
         return Ok(summary);
     };
     let revision = summary.header.revision;
-    let Some(bumped) = revision.checked_add_unsigned(bump).filter(|sum| bump == 0 || *sum <= BUMPED_REVISION_MAX)
-    else {
-        let reason = format!("revision {revision} plus {bump} is above {BUMPED_REVISION_MAX}");
+    let Some(bumped) = revision.checked_add_unsigned(bump).filter(|sum| bump == 0 || *sum <= REVISION_MAX) else {
+        let reason = format!("revision {revision} plus {bump} is above {REVISION_MAX}");
         return Err(engine::Error::Io { operation: "revision bump", reason }.into());
     };
-    let compact_at = (bump > 0).then_some(bumped);
+    let compact_at = (bump > 0 || options.compacts).then_some(bumped);
     migration::load_snapshot(snapshot, engine, compact_at, progress).map_err(backup::unusable(snapshot))?;
     Ok(summary)
+}
+
+/// Records a compaction, whose rows the member removes after its start.
+fn compact(engine: &Arc<dyn Engine>, revision: i64) -> Result<(), mvcc::Error> {
+    let (_, mut writer) = mvcc::Mvcc::open(Arc::clone(engine), mvcc::Config::default())?;
+    let mut group = writer.begin();
+    // It is rejected if the state is compacted that far.
+    if group.compact(revision)?.is_ok() {
+        group.commit()?;
+    }
+    Ok(())
 }
 
 /// What a new file system has, and what is left of a data directory without its `member`.
@@ -259,7 +267,7 @@ fn fill(snapshot: &Path, form: Form, config: &Config, engine: OpenEngine, option
     let dir = DataDir::open_for_restore(config, rand::random())?;
     let engine = raft::open_state(&dir.state, engine)?;
     engine::start_compression(&*engine)?;
-    let summary = load(snapshot, form, &*engine, options)?;
+    let summary = load(snapshot, form, &engine, options)?;
     let members = data_dir::initial_ids(config).into_iter().map(|(_, id, urls)| (id, urls)).collect();
     let index = summary.header.applied.map_or(0, |applied| applied.index);
     let mut batch = Batch::default();
@@ -268,10 +276,8 @@ fn fill(snapshot: &Path, form: Form, config: &Config, engine: OpenEngine, option
     let (from, to) = meta::incarnation_range();
     batch.delete_range(Family::Meta, from, to);
     batch.delete_range(Family::Meta, REMOVED_IDS.0, REMOVED_IDS.1);
-    UNFINISHED_CHANGES
-        .into_iter()
-        .chain([meta::ARCHIVE, crate::fence::KEY])
-        .for_each(|key| batch.delete(Family::Meta, key));
+    UNFINISHED_CHANGES.into_iter().chain([crate::fence::KEY]).for_each(|key| batch.delete(Family::Meta, key));
+    migration::Origin::of_state(&*engine.snapshot())?.save(&mut batch);
     if meta::cluster_version(&*engine.snapshot())? > Some(version::OPERATIONS) {
         // As after a backup in etcd's form. Raising the version again starts a new epoch, which no earlier request ID has.
         batch.put(Family::Meta, meta::CLUSTER_VERSION, version::OPERATIONS.to_be_bytes().to_vec());
@@ -286,11 +292,16 @@ fn fill(snapshot: &Path, form: Form, config: &Config, engine: OpenEngine, option
     batch.put(Family::Meta, Bytes::from_static(meta::APPLIED), meta::encode_applied(0, index));
     batch.put(Family::Meta, Bytes::from_static(meta::MEMBERSHIP), raft::restored_membership(index, members));
     let hash = options.content_id.unwrap_or(summary.hash);
-    let content = format!("{hash} {} {}", summary.header.revision, options.bump_revision);
+    let compacted = if options.compacts && options.bump_revision == 0 { " compacted" } else { "" };
+    let content = format!("{hash} {} {}{compacted}", summary.header.revision, options.bump_revision);
     batch.put(Family::Meta, meta::LINEAGE, raft::Lineage::restored(index, content.as_bytes()).encode());
     engine.write(batch)?;
     engine.flush()?;
     found_log(&dir.log, index)?;
+    if !options.keeps_revision {
+        let restored = summary.header.revision.saturating_add_unsigned(options.bump_revision);
+        dir.mark_jump(Mark { known: Some(restored.max(options.known_revision)) })?;
+    }
     dir.finish_creation()?;
     Ok(summary)
 }

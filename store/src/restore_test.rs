@@ -59,7 +59,7 @@ impl Case {
             &self.backup,
             &self.config,
             open,
-            Options { bump_revision, skip_hash_check, progress: None, content_id: None },
+            Options { bump_revision, skip_hash_check, ..Options::default() },
         );
         restored.map(drop).map_err(|error| format!("{error}: {error:?}"))
     }

@@ -37,9 +37,9 @@ use crate::raft::{self, Handle};
 use crate::rpc;
 use crate::rpc::fence::prepare::{self, Preparer};
 use crate::serving::{Listeners, Routes};
-use crate::tasks::{announce, backup, corruption};
+use crate::tasks::{announce, backup, corruption, settle};
 use crate::watch::{self, Hub};
-use crate::{Options, archive, auto_compaction, migration, simulated};
+use crate::{Options, archive, auto_compaction, founding, migration, simulated};
 
 /// How long the tasks may take to end once Raft stops, and the calls that are left to get their errors.
 const DRAIN_MAX: Duration = Duration::from_millis(300);
@@ -91,6 +91,7 @@ pub struct Store {
     listeners: Listeners,
     /// Ends the member's tasks; cancelled after the clients have been drained.
     stop: CancellationToken,
+    past: data_dir::Past,
     _dir: DataDir,
 }
 
@@ -163,6 +164,11 @@ impl Store {
         let auth = auth.map_err(|reason| Error::Task { what: "setting up auth", reason })?;
         let imported = migration::import_data_dir(&config, &engine).await;
         imported.map_err(|reason| Error::Task { what: "importing etcd's data directory", reason })?;
+        if founding::needs_check(&config, &options) {
+            config.validate_bootstrap().map_err(data_dir::Error::from)?;
+            let checked = founding::check(&config, &options, &dials(&config, &options, &network)?.unary()).await;
+            checked.map_err(|reason| Error::Task { what: "founding a cluster", reason })?;
+        }
         let joined = join(&config, &options, &network).await?;
         let reading = Reading {
             disk: (!Arc::ptr_eq(&disk, &REAL_DISK)).then(|| Arc::clone(&disk)),
@@ -184,11 +190,12 @@ impl Store {
         dir.finish_creation()?;
         if options.cluster.force_new_cluster && dir.may_force_new_cluster() {
             let urls = config.initial_advertise_peer_urls.iter().map(ToString::to_string).collect();
-            opened.force_new_cluster(dir.identity.member, urls).await?;
+            opened.force_new_cluster(dir.identity.member, urls, || dir.mark_forced()).await?;
         }
         dir.record_forced(options.cluster.force_new_cluster)?;
+        let past = dir.past()?;
         drop(ballast);
-        let (mvcc, writer) = Mvcc::open(opened.engine(), mvcc_config(&config, &metrics))?;
+        let (mvcc, writer) = Mvcc::open(opened.engine(), mvcc_config(&config, &metrics, &reserve))?;
         let tables = Tables::load(&*opened.engine(), Lessor::default())?;
         let hub = Hub::new(Arc::new(mvcc.clone()), watch_config(&config), StdRng::from_rng(&mut rng));
         let rooms = raft::Rooms {
@@ -207,7 +214,7 @@ impl Store {
         let extras = rpc::Extras { options, auth, node: Some(running.handle.clone()), preparer };
         let rooms = Rooms { compactor: mvcc.compactor(), mvcc, hub, tables, reserve };
         let context = context(&config, &running, &rooms, metrics, StdRng::from_rng(&mut rng), &stop, extras);
-        Ok(Store { config, membership, running, context, rooms, listeners, stop, _dir: dir })
+        Ok(Store { config, membership, running, context, rooms, listeners, stop, past, _dir: dir })
     }
 
     /// Applies `policy` to the client listeners.
@@ -228,7 +235,7 @@ impl Store {
     /// Why the member had to end.
     #[fairlead_task::compiled_once]
     pub async fn run(self, shutdown: CancellationToken) -> Result<(), Error> {
-        let Store { config, membership, mut running, context, rooms, mut listeners, stop, _dir } = self;
+        let Store { config, membership, mut running, context, rooms, mut listeners, stop, past, _dir } = self;
         let (mut tasks, mut clients): (Tasks, Tasks) = Default::default();
         let archiver = archive::Archiver::start(&context, running.feed(), &config)?;
         let members = crate::http::peer_routes(&context);
@@ -240,10 +247,19 @@ impl Store {
         let routes = routes.map_err(|reason| Error::Task { what: "setting up the routes", reason })?;
         // Until it has published itself, which comes behind all that was committed before.
         context.hold_reads();
+        let settling = settle::begin(context.clone(), running.handle.clone(), past);
         listeners.serve_peers(&routes, &mut tasks, &stop);
         spawn_rooms(&mut tasks, &config, &running.handle, rooms, &context.metrics, &stop);
         tasks.spawn_boxed(rpc::disk_alarm::run_in(context.clone(), Some(config.data_dir.join("member"))).map(Ok));
-        tasks.spawn_boxed(backup::run(context.clone(), config.data_dir.clone(), membership.incarnation).map(Ok));
+        tasks.spawn_boxed(
+            backup::run(
+                context.clone(),
+                config.data_dir.clone(),
+                membership.incarnation,
+                crate::data_dir::founder_ids(&config),
+            )
+            .map(Ok),
+        );
         tasks.spawn_boxed(prepare::run(context.clone()).map(Ok));
         let handle = running.handle.clone();
         let serving = async {
@@ -254,6 +270,7 @@ impl Store {
             }
             handle.set_leader_priority(settings.leader_priority);
             running.go(&membership).await?;
+            tasks.spawn_boxed(settling.map(Ok));
             if settings.election_tick_advance {
                 running.advance_first_election();
             }
@@ -376,8 +393,9 @@ fn log_metrics(metrics: &Metrics) -> log::Metrics {
     }
 }
 
-fn mvcc_config(config: &Config, metrics: &Metrics) -> mvcc::Config {
+fn mvcc_config(config: &Config, metrics: &Metrics, disk: &Reserve) -> mvcc::Config {
     mvcc::Config {
+        disk: Some(disk.clone()),
         metrics: mvcc::Metrics::of(metrics),
         compact_step_rows_max: config.compaction_batch_limit as usize,
         compact_step_pause: config.compaction_sleep_interval,

@@ -37,7 +37,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("diagnostics", &[]),
     ("etcdfile", &[]),
     ("gateway", &[]),
-    ("store", &["proto", "tls", "destination", "diagnostics", "etcdfile", "gateway"]),
+    ("store", &["proto", "tls", "pki", "destination", "diagnostics", "etcdfile", "gateway"]),
     ("etcd-client", &["proto", "tls"]),
     (
         "store-cli",

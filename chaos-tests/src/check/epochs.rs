@@ -13,7 +13,7 @@ use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
 use super::evidence::{Evidence, Mark, Op, REVISION_BUMP};
-use crate::history::admin::{self, ADMIN_FROM, BACKUP, RESTORE_BUMP, RESTORE_MEMBERS};
+use crate::history::admin::{self, ADMIN_FROM, BACKUP, RESTORE_BUMP, RESTORE_MEMBERS, RESTORE_SEEN};
 use crate::history::{
     Answer, Answered, Change, CloseCause, Closed, Compact, Entry, Event, Header, History, Invoke, Line, Malformed,
     Open, Outcome, Record, Request, Return, Watch, WatchStep,
@@ -77,8 +77,21 @@ fn continued(before: &Evidence<'_>, own: &[Record], bump: i64) -> Vec<Record> {
             [Event::Invoke(Invoke { op, client: op, member: 0, request }), Event::Return(Return { op, outcome })];
         records.extend(events.map(|event| Record { at, line, event }));
     }
-    records.extend(joined(log, own, before.log.usable()));
+    records.extend(joined(log, &with_seen(own, before), before.log.usable()));
     records
+}
+
+/// The epoch's records, whose restore also says how far the epochs before have come.
+fn with_seen(own: &[Record], before: &Evidence<'_>) -> Vec<Record> {
+    let earlier = before.registers.ops.iter().filter_map(|op| admin::written(op.request, RESTORE_SEEN)?.parse().ok());
+    let seen =
+        before.ops.iter().filter_map(|op| Some(op.ok()?.1.revision)).chain(earlier).max().unwrap_or(0).to_string();
+    let mut own = own.to_vec();
+    if let Event::Invoke(Invoke { request, .. }) = &mut own[0].event {
+        let writes = admin::writes(request).into_iter().chain([(RESTORE_SEEN, Some(seen.as_str()))]);
+        *request = admin::change(writes.map(|(key, value)| (key.to_owned(), value)));
+    }
+    own
 }
 
 /// The operations that a backup at `revision` has to hold or may hold, and the backup itself.

@@ -261,12 +261,13 @@ fn restored(saved: i64, bump: i64, reads: &[(i64, Outcome)]) -> Story {
 fn restored_cluster_holds_the_history_at_the_backup_and_goes_on_from_there() {
     let (a, b) = (("a", 2), ("b", 3));
     let good = || restored(3, 0, &[(3, keys(3, &[a, b]))]);
-    good().passes("restore");
+    good().violates("restore", "revision 4 has a second meaning");
+    restored(4, 0, &[(4, keys(4, &[a, b, ("c", 4)]))]).passes("restore");
     good().call(1, read_all(0), keys(4, &[a, b, ("d", 4)])).passes("revision order");
     good().call(1, read_all(0), keys(4, &[a, b, ("c", 4)])).violates("revision order", "\"c\"");
-    restored(3, 0, &[(3, keys(3, &[a]))]).violates("restore", "differs from the history");
-    restored(3, 0, &[(3, rejected(Code::FutureRevision, "future"))]).violates("restore", "cannot be read");
-    assert!(matches!(restored(3, 0, &[]).verdict("restore"), Verdict::Unknown { .. }));
+    restored(4, 0, &[(4, keys(4, &[a]))]).violates("restore", "differs from the history");
+    restored(4, 0, &[(4, rejected(Code::FutureRevision, "future"))]).violates("restore", "cannot be read");
+    assert!(matches!(restored(4, 0, &[]).verdict("restore"), Verdict::Unknown { .. }));
     // `b` was acknowledged before the backup began.
     restored(2, 0, &[(2, keys(2, &[a]))]).violates("durable", "acknowledged at revision 3");
 }

@@ -1,4 +1,5 @@
 //! I-18: a cluster that is restored from a backup starts, and every member holds the history's keys at the backup's revision.
+//! A revision has one meaning: the cluster makes none again that a client has seen before the restore.
 //!
 //! After `--bump-revision` they are there at the bumped revision, and the backup's own revision is compacted. What the cluster
 //! does from then on is for the other checkers, which see each epoch with its past (see [`super::epochs`]).
@@ -6,7 +7,7 @@
 use super::agree::{Agreement, read_agreement};
 use super::evidence::Evidence;
 use super::verdict::{Findings, Verdict};
-use crate::history::admin::{self, BACKUP, RESTORE_BUMP};
+use crate::history::admin::{self, BACKUP, RESTORE_BUMP, RESTORE_SEEN};
 use crate::history::{Code, Outcome, Request};
 
 pub(super) fn check(evidence: &Evidence<'_>) -> Verdict {
@@ -22,6 +23,16 @@ pub(super) fn check(evidence: &Evidence<'_>) -> Verdict {
     else {
         return Verdict::Unknown { why: "the restore did not finish, or its backup is not recorded".to_owned() };
     };
+    let seen = admin::written(restore.request, RESTORE_SEEN).and_then(|it| it.parse().ok()).unwrap_or(0);
+    let mut later = evidence.ops.iter().filter(|op| op.invoked > restore.invoked).filter_map(|op| op.ok());
+    if let Some((mark, again)) = later.find(|(_, it)| saved.revision < it.revision && it.revision <= seen) {
+        findings.broken(mark, &[restore.invoked.line], || {
+            format!(
+                "revision {} has a second meaning: clients had seen up to {seen} before the restore",
+                again.revision
+            )
+        });
+    }
     let mut unread = evidence.history.header().members.clone();
     for op in evidence.ops.iter().filter(|op| op.invoked > restore.invoked && op.invoked < done) {
         let (Request::Range(range), Some((mark, outcome))) = (op.request, op.returned) else { continue };

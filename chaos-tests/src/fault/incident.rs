@@ -29,6 +29,8 @@ pub enum Incident {
     },
     /// A follower restarts on a copy of its data directory that lacks writes which it has acknowledged.
     Rollback,
+    /// The same, while the only other member that has those writes is down for the fault's time.
+    HiddenRollback,
     /// For the fault's time, the peer connections of one direction of dialling drop all packets. The others work both ways.
     Dialling {
         /// At the leader, or else at a follower.
@@ -112,7 +114,7 @@ impl Incident {
     pub(super) fn id(self) -> &'static str {
         match self {
             Incident::DamagedFile { .. } => DAMAGED_FILE,
-            Incident::Rollback => ROLLBACK,
+            Incident::Rollback | Incident::HiddenRollback => ROLLBACK,
             Incident::Dialling { .. } => DIALLING,
             Incident::SlowSyncs { .. } => SLOW_SYNCS,
             Incident::SlowSnapshot => SLOW_SNAPSHOT,

@@ -52,6 +52,8 @@ pub(crate) const BACKUP: &str = "backup";
 pub(crate) const RESTORE_MEMBERS: &str = "restore/members";
 /// Written with [`RESTORE_MEMBERS`]: the value of `--bump-revision`, or 0.
 pub(crate) const RESTORE_BUMP: &str = "restore/bump";
+/// Added to that write by the checkers: the highest revision that any client had been shown before.
+pub(crate) const RESTORE_SEEN: &str = "restore/seen";
 
 /// The name of the register of one member or user.
 pub(crate) fn register(prefix: &str, name: impl std::fmt::Display) -> String {

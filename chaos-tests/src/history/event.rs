@@ -236,6 +236,13 @@ pub enum Change {
     },
     /// A client's that was refused when it was applied, for want of space or of a permission.
     Refused(Request),
+    /// Skips the revisions that a lost history may have used.
+    Jump {
+        /// It has no effect on a store above this revision.
+        known: i64,
+        /// The new revision.
+        to: i64,
+    },
     /// Anything that changes neither keys nor leases: a blank entry, a membership, a checkpoint.
     Other(String),
 }

@@ -65,6 +65,6 @@ pub(crate) struct Promoted {
     pub(crate) served: i64,
     /// What the command says that it had.
     pub(crate) kept: i64,
-    /// What the command says that this became.
+    /// What this became at its first start.
     pub(crate) bumped: i64,
 }

@@ -20,6 +20,8 @@ pub(crate) struct LeaseLife {
 #[derive(Debug, Default)]
 pub(crate) struct LogFacts {
     pub(crate) leases: Vec<LeaseLife>,
+    /// Every revision that the store has had. A jump leaves out far too many to count through.
+    pub(crate) revisions: BTreeSet<i64>,
     /// The revisions that are not the last of their entry.
     pub(crate) inside_entries: BTreeSet<i64>,
 }
@@ -30,8 +32,14 @@ impl LogFacts {
         let (mut facts, mut store) = (LogFacts::default(), Store::default());
         for entry in entries {
             let before = store.revision();
-            entry.changes.iter().for_each(|change| facts.apply(&mut store, change, entry.term));
-            facts.inside_entries.extend(before + 1..store.revision());
+            facts.revisions.insert(before);
+            for change in &entry.changes {
+                facts.apply(&mut store, change, entry.term);
+                facts.revisions.insert(store.revision());
+            }
+            facts
+                .inside_entries
+                .extend(store.changes_from(before + 1).map(|it| it.0).filter(|it| *it < store.revision()));
         }
         facts
     }
@@ -52,10 +60,23 @@ impl LogFacts {
                 store.expire(*lease);
                 *lease
             }
+            Change::Jump { known, to } => return store.jump(*known, *to),
             _ => return,
         };
         if let Some(life) = self.leases.iter_mut().rfind(|life| life.id == ended) {
             (life.during.end, life.throughout.end) = (before + 1, store.revision());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_revisions_within_a_jump_are_not_listed() {
+        let entry = r#"{"member": 1, "index": 1, "term": 1, "changes": [{"jump": {"known": 1, "to": 3000000000000}}]}"#;
+        let facts = LogFacts::of(&[&serde_json::from_str(entry).unwrap()]);
+        assert_eq!(facts.revisions, BTreeSet::from([1, 3_000_000_000_000]));
     }
 }

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use crate::history::{
-    Answer, Code, Compare, Delete, Deleted, Granted, KeyValue, Put, PutDone, Range, Ranged, Relation, Request, Target,
-    TtlLeft, Txn, TxnDone,
+    Answer, Code, Compact, Compare, Delete, Deleted, Granted, KeyValue, Put, PutDone, Range, Ranged, Relation, Request,
+    Target, TtlLeft, Txn, TxnDone,
 };
 
 /// The revision of a store in which nothing has been written.
@@ -50,6 +50,8 @@ pub struct Store {
     leases: BTreeMap<i64, Lease>,
     /// The keys changed at each revision, in the order of the changes.
     changes: Vec<(i64, Vec<String>)>,
+    /// The revisions that jumps have left out. They count as compacted.
+    skipped: Vec<std::ops::Range<i64>>,
 }
 
 impl Default for Store {
@@ -60,6 +62,7 @@ impl Default for Store {
             keys: BTreeMap::new(),
             leases: BTreeMap::new(),
             changes: Vec::new(),
+            skipped: Vec::new(),
         }
     }
 }
@@ -202,6 +205,20 @@ impl Store {
         self.revision = self.revision.max(next - 1);
     }
 
+    /// Raises the revision to `to`, unless it is above `known`.
+    pub fn jump(&mut self, known: i64, to: i64) {
+        if self.revision <= known && self.revision < to {
+            self.skipped.push(self.revision + 1..to);
+            self.revision = to;
+        }
+    }
+
+    /// Whether a jump has left a revision out.
+    #[must_use]
+    pub fn skips(&self, revision: i64) -> bool {
+        self.skipped.iter().any(|it| it.contains(&revision))
+    }
+
     /// Does what a request asks.
     ///
     /// # Errors
@@ -262,6 +279,11 @@ impl Store {
             Request::Range(range) if range.revision != 0 && range.revision < self.compacted => Err(Code::Compacted),
             Request::Compact(compact) if compact.revision > self.revision => Err(Code::FutureRevision),
             Request::Compact(compact) if compact.revision <= self.compacted => Err(Code::Compacted),
+            Request::Range(Range { revision, .. }) | Request::Compact(Compact { revision, .. })
+                if self.skips(*revision) =>
+            {
+                Err(Code::Compacted)
+            }
             Request::Grant(grant) if self.leases.contains_key(&grant.lease) => Err(Code::LeaseExists),
             Request::Revoke(revoke) if !self.leases.contains_key(&revoke.lease) => Err(Code::LeaseNotFound),
             Request::Txn(txn) => {

@@ -128,11 +128,12 @@ impl Restore {
         let read = |revision| {
             Request::Range(Range { key: "\0".to_owned(), end: Some("\0".to_owned()), revision, ..Range::default() })
         };
+        let mut newest = saved + bump;
         for seat in &self.seats {
             let serving = timeout(SERVING_WITHIN, until_serving(seat)).await;
             serving.with_context(|| format!("member {} does not serve", seat.member))?;
             let mut session = Session::open(&self.recorder, std::slice::from_ref(seat), 0, true, SERVING_WITHIN)?;
-            session.ask(read(saved + bump)).await;
+            newest = newest.max(session.ask(read(saved + bump)).await.revision().unwrap_or(0));
             // A client that remembers a revision of the old cluster has to find it compacted.
             if bump > 0 {
                 session.ask(read(saved)).await;
@@ -140,7 +141,7 @@ impl Restore {
         }
         // The history does not show which of the compactions beside the backup are in it. After this one that makes no difference.
         let mut session = Session::open(&self.recorder, &self.seats, 0, false, SERVING_WITHIN)?;
-        let compact = Request::Compact(Compact { revision: saved + bump, physical: false });
+        let compact = Request::Compact(Compact { revision: newest, physical: false });
         anyhow::ensure!(session.ask(compact).await != Told::Unknown, "a compaction got no response");
         Ok(())
     }

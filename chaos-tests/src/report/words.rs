@@ -253,6 +253,7 @@ fn change(it: &Change) -> String {
     match it {
         Change::Apply(it) => request(it),
         Change::Expire { lease, term } => format!("lease {lease} is expired by the leader of term {term}"),
+        Change::Jump { to, .. } => format!("jump to revision {to}"),
         Change::Refused(it) => format!("rejected: {}", request(it)),
         Change::Other(what) => what.clone(),
     }

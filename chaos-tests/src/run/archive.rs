@@ -60,10 +60,11 @@ pub(super) async fn restore_points(
 ) -> Result<(), Error> {
     let Some((revisions, times)) = plan.archive_points() else { return Ok(()) };
     let (mut random, ranges) = (Random::new(plan.seed ^ 0x0061_7263_6869_7665), &listing.ranges);
-    let all: Vec<i64> = ranges.iter().flat_map(|range| range.first_revision..=range.last_revision).collect();
     let mut log: Vec<&Entry> = log.iter().collect();
     log.dedup_by_key(|entry| entry.index);
-    let inside = LogFacts::of(&log).inside_entries;
+    let LogFacts { revisions: made, inside_entries: inside, .. } = LogFacts::of(&log);
+    let is_listed = |revision: &i64| ranges.iter().any(|it| (it.first_revision..=it.last_revision).contains(revision));
+    let all: Vec<i64> = made.into_iter().filter(is_listed).collect();
     let inside = all.iter().copied().filter(|revision| inside.contains(revision)).collect();
 
     let extras = revisions.div_ceil(REVISIONS_PER_EXTRA);

@@ -80,6 +80,7 @@ fn logged(logged: Logged) -> Change {
             Change::Apply(request) => Change::Refused(request),
             other => other,
         },
+        Logged::Jump { known, to } => Change::Jump { known, to },
         Logged::Auth => Change::Other("auth".to_owned()),
         Logged::Skipped => Change::Other("repeated request".to_owned()),
         _ => Change::Other("cluster".to_owned()),

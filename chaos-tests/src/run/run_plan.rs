@@ -265,7 +265,7 @@ async fn play_epochs(
     }
     // etcd reports a rollback with a panic.
     let may_panic = matches!(ground.program, Target::Etcd(_))
-        && plan.operations().any(|it| it == Operation::Incident(Incident::Rollback));
+        && plan.operations().any(|it| matches!(it, Operation::Incident(Incident::Rollback | Incident::HiddenRollback)));
     let scanned = logs::scan(ground, plan.members, plan.may_end() || may_panic);
     scanned.map_err(|source| Error::File { path: ground.cluster.dir().to_owned(), source })?;
     Ok(doubts)

@@ -45,6 +45,7 @@ const SUBJECTS: &[(&str, &[u8])] = &[
     ("damaged-state", &[36]),
     ("damaged-member", &[36]),
     ("rollback", &[37]),
+    ("hidden-rollback", &[4, 37]),
     ("dialling", &[38]),
     ("slow-syncs", &[38]),
     ("slow-snapshot", &[39]),

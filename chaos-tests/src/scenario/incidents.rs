@@ -59,6 +59,10 @@ pub(super) fn rollback(setting: &Setting) -> Plan {
     incidents("rollback", setting, [(0, Incident::Rollback); 2])
 }
 
+pub(super) fn hidden_rollback(setting: &Setting) -> Plan {
+    incidents("hidden-rollback", setting, [(6_000, Incident::HiddenRollback)])
+}
+
 pub(super) fn dialling(setting: &Setting) -> Plan {
     let cases = [(true, true), (true, false), (false, true), (false, false)];
     incidents("dialling", setting, cases.map(|(leader, inbound)| (4_000, Incident::Dialling { leader, inbound })))

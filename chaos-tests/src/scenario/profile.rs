@@ -72,6 +72,7 @@ pub static PROFILES: &[Profile] = &[
             "damaged-state",
             "damaged-member",
             "rollback",
+            "hidden-rollback",
             "dialling",
             "slow-syncs",
             "slow-snapshot",

@@ -121,6 +121,7 @@ pub static ALL: &[Scenario] = &[
         incidents::damaged_member,
     ),
     planned("rollback", "a follower restarts on an old copy of its data directory", incidents::rollback),
+    planned("hidden-rollback", "the same, while the only member that knows of it is down", incidents::hidden_rollback),
     planned("dialling", "the leader or a follower cannot be dialled, or cannot dial", incidents::dialling),
     planned("slow-syncs", "every sync takes 450 ms to 1 s, across a restart of all members", incidents::slow_syncs),
     planned("slow-snapshot", "a snapshot crosses a slow link while writes go on", incidents::slow_snapshot),

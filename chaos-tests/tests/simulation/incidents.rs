@@ -76,6 +76,11 @@ fn rolled_back_follower_catches_up_and_the_run_is_deterministic() {
 }
 
 #[test]
+fn old_copy_elects_nobody_while_the_only_other_holder_of_its_writes_is_down() {
+    passes_twice_alike(&incidents(3, 6_000, &[Incident::HiddenRollback]), &Folder::new(), "durable");
+}
+
+#[test]
 fn majority_serves_with_one_way_dialling_and_slow_syncs() {
     let all = [
         Incident::Dialling { leader: true, inbound: true },

@@ -319,8 +319,7 @@ def restore_store():
     wait_for('fairlead snapshot changes "$ARCHIVE" --prefix mistake | grep -c PUT | grep -x 2')
 
     def from_archive():
-        printed = re.search(r"--to-point '(.*)' --bump-revision (\d+)", page.run(1, "--to-time"))
-        variables["POINT"], variables["BUMP"] = printed.groups()
+        variables["POINT"] = re.search(r"--to-point '(.*)'", page.run(1, "--to-time")).group(1)
         for machine in 2, 3:
             page.run(machine, "$POINT")
 

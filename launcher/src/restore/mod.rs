@@ -1,6 +1,6 @@
 //! `fairlead server --restore`: replaces the store by a backup, or by a point of an archive. The old store is renamed, never deleted.
 //!
-//! `snapshot restore` chooses the new revision. It is given all that is known of the revisions that clients may have seen.
+//! `snapshot restore` is given all that is known of the revisions that clients may have seen, so that the store begins above them.
 
 pub(crate) mod former_servers;
 mod keys;
@@ -23,18 +23,13 @@ use keys::{Held, Keys};
 pub(crate) use source::Point;
 use source::{Backup, Source};
 
-/// The flags from which `snapshot restore` computes the new revision, and records the new timeline's parent. `replaced` is the
+/// The flags from which `snapshot restore` learns the revisions that were used, and records the new timeline's parent. `replaced` is the
 /// present store, unless the restore is in its directory.
 fn history_flags(backup: &Backup, replaced: Option<&Path>) -> Vec<OsString> {
-    let mut flags = vec![format!("--bump-above={}", backup.newest_revision.max(backup.revision)).into()];
+    let mut flags = vec![format!("--server-revision={}", backup.newest_revision.max(backup.revision)).into()];
     flags.extend(backup.point.iter().map(|point| format!("--parent={point}").into()));
     flags.extend(replaced.into_iter().flat_map(|path| ["--old-data-dir".into(), path.into()]));
     flags
-}
-
-/// The new revision in the output of `snapshot restore`.
-fn bumped_revision(output: &[u8]) -> Option<i64> {
-    String::from_utf8_lossy(output).split_once("bumped the revision to ")?.1.split(' ').next()?.parse().ok()
 }
 
 /// The newest keys that fit the backup, and where they are from.
@@ -99,7 +94,7 @@ pub(crate) async fn restore(data: &DataDir, options: &ServerOptions, executable:
     flags.extend(in_place.then(|| "--replace".into()));
     flags.extend(wal_dir.into_iter().flat_map(|path| ["--wal-dir".into(), path.into()]));
     // Its output explains how to start a store by hand, which does not apply here.
-    let output = source.run("snapshot restore", &flags, &[&backup.file]).await?;
+    source.run("snapshot restore", &flags, &[&backup.file]).await?;
     keys.install(data)?;
     former_servers::schedule_removal(data)?;
     data.save(&ServerState { name, address, stage: Stage::Member })?;
@@ -108,8 +103,8 @@ pub(crate) async fn restore(data: &DataDir, options: &ServerOptions, executable:
     }
     let Backup { revision, time, timeline, point, .. } = backup;
     tracing::info!("took the keys from {origin}");
-    tracing::info!(from = revision, to = bumped_revision(&output), "raised the revision");
-    tracing::info!(time, timeline, point, "restored the backup; start the server without --restore");
+
+    tracing::info!(revision, time, timeline, point, "restored the backup; start the server without --restore");
     Ok(())
 }
 
@@ -140,15 +135,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_child_gets_every_known_revision_and_chooses_the_bump() {
+    fn the_child_gets_every_known_revision() {
         let flags = |described: &str, replaced: Option<&str>| {
             history_flags(&serde_json::from_str(described).unwrap(), replaced.map(Path::new)).join(" ".as_ref())
         };
         let extracted = r#"{"revision": 5, "bump": 70, "point": "timeline-a@9.1", "newestRevision": 800}"#;
-        assert_eq!(flags(extracted, Some("/s")), "--bump-above=800 --parent=timeline-a@9.1 --old-data-dir /s");
-        assert_eq!(flags(r#"{"revision": 5}"#, None), "--bump-above=5");
-        let output = b"restored revision 5\nbumped the revision to 900 and marked it as compacted\n";
-        assert_eq!(bumped_revision(output), Some(900));
+        assert_eq!(flags(extracted, Some("/s")), "--server-revision=800 --parent=timeline-a@9.1 --old-data-dir /s");
+        assert_eq!(flags(r#"{"revision": 5}"#, None), "--server-revision=5");
     }
 
     #[test]

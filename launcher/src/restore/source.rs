@@ -20,6 +20,8 @@ use crate::supervisor::Environment;
 const JSON: &str = "--write-out=json";
 /// How the files of an archive begin: with a frame of zstd, or with the header of age.
 const PACKED: [&[u8]; 2] = [b"\x28\xb5\x2f\xfd", b"age-"];
+/// How a backup in the store's own format begins.
+const BACKUP_MAGIC: &[u8; 13] = b"fairlead-snap";
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Point {
@@ -127,7 +129,16 @@ fn is_plain_file(path: &Path) -> bool {
         std::fs::File::open(path)?.read_exact(&mut start).map(|()| start)
     };
     // The child explains why a file cannot be read.
-    path.is_file() && !read_start().is_ok_and(|start| PACKED.contains(&&start[..]))
+    path.is_file()
+        && (!read_start().is_ok_and(|start| PACKED.contains(&&start[..]))
+            || is_compressed_backup(path).unwrap_or(false))
+}
+
+/// Whether `snapshot save --format zstd` has written it. The store loads that directly.
+fn is_compressed_backup(path: &Path) -> std::io::Result<bool> {
+    let mut start = [0; BACKUP_MAGIC.len()];
+    zstd::Decoder::new(std::fs::File::open(path)?)?.read_exact(&mut start)?;
+    Ok(start == *BACKUP_MAGIC)
 }
 
 pub(super) struct Source<'a> {
@@ -257,6 +268,15 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_compressed_backup_is_restored_directly_and_a_file_of_an_archive_is_extracted() {
+        for (content, is_direct) in [("fairlead-snap and its records", true), ("the pages of etcd's database", false)] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            zstd::stream::copy_encode(content.as_bytes(), file.as_file(), 0).unwrap();
+            assert_eq!(is_plain_file(file.path()), is_direct, "{content}");
+        }
+    }
 
     #[test]
     fn keys_are_read_at_the_ends_of_the_points_timeline_and_its_successors_and_never_from_a_drill() {

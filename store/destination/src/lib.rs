@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use crc32c::Crc32cWriter;
 
 use crate::directory::Directory;
 pub use crate::location::is_url;
@@ -80,6 +81,14 @@ impl Sink for File {
         let end = self.stream_position()?;
         let start = self.seek(SeekFrom::Start(end.saturating_sub(bytes)))?;
         if self.metadata()?.len() == end { self.set_len(start) } else { Ok(()) }
+    }
+}
+
+/// A download that starts again takes back all that it has written.
+impl Sink for Crc32cWriter<io::Sink> {
+    fn discard(&mut self, _: u64) -> io::Result<()> {
+        *self = Crc32cWriter::new(io::sink());
+        Ok(())
     }
 }
 
@@ -227,6 +236,17 @@ impl Destination {
         self.backend.read(name, u64::MAX, into).map_err(|error| self.failed("download", name, &error))
     }
 
+    /// Reads an object, and returns its CRC32C.
+    ///
+    /// # Errors
+    /// `NotFound` only if the object is missing.
+    pub fn checksum(&self, name: &str) -> io::Result<u32> {
+        self.check("read", name)?;
+        let mut writer = Crc32cWriter::new(io::sink());
+        self.backend.read(name, u64::MAX, &mut writer).map_err(|error| self.failed("read", name, &error))?;
+        Ok(writer.crc32c())
+    }
+
     /// Creates or replaces an object, atomically and durably. New files and directories are for their owner alone,
     /// and also for the root's group if the root is group-writable or setgid.
     pub fn put(&self, name: &str, bytes: Bytes) -> io::Result<()> {
@@ -241,7 +261,7 @@ impl Destination {
     }
 
     /// As [`Destination::upload`], without replacing. Two uploads to a bucket that end at the same moment can both
-    /// succeed if they are multipart, or if the server has no conditional writes.
+    /// succeed if the server has no conditional writes.
     ///
     /// # Errors
     /// `AlreadyExists` if the object does, unless a response was lost and the object has the file's content.

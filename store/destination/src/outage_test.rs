@@ -234,6 +234,30 @@ fn upload_new_is_repeated_after_a_broken_connection_or_a_conflict() {
 }
 
 #[test]
+fn the_last_request_of_an_upload_in_parts_keeps_an_object_that_has_just_appeared() {
+    let (url, bucket) = behind(|request, bucket| {
+        if is_commit(&request) {
+            bucket.objects.insert(request.key.clone(), b"theirs".to_vec());
+            if request.headers.contains_key("if-none-match") {
+                return Some(error(&request, 412, "PreconditionFailed"));
+            }
+        }
+        Some(bucket.respond(request))
+    });
+    let it = open(&url, &[]).unwrap();
+    assert_eq!(it.upload_new("a", file(&large()).as_file()).unwrap_err().kind(), ErrorKind::AlreadyExists);
+    assert_eq!(stored(&bucket, "a"), b"theirs");
+    it.upload("a", file(&large()).as_file()).unwrap();
+
+    let (url, bucket) = behind(|request, bucket| {
+        let is_conditional = request.headers.contains_key("if-none-match");
+        Some(if is_conditional { error(&request, 501, "NotImplemented") } else { bucket.respond(request) })
+    });
+    open(&url, &[]).unwrap().upload_new("a", file(&large()).as_file()).unwrap();
+    assert!(stored(&bucket, "a") == large());
+}
+
+#[test]
 fn a_lost_response_is_a_success_if_the_object_is_ours() {
     for (content, hangs) in [(b"ours".to_vec(), false), (b"ours".to_vec(), true), (large(), false)] {
         let mut lost = std::collections::BTreeSet::new();

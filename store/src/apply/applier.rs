@@ -7,6 +7,8 @@
 //! Promises: a function of the log alone (no clock, no random number, no local quota or compaction progress decides what a
 //! command does); an invalid command is an answer, a broken engine ends the process. Does not: know openraft.
 
+mod jumps;
+
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -251,7 +253,8 @@ impl Applying<'_> {
         for _ in 0..count {
             let answer = match Proposal::decode(&mut body).map_err(bad)? {
                 proposal if self.tables.members.fence().is_set() && !fence::admits(&proposal) => Answer::Fenced,
-                Proposal::Fence(next) => Answer::Cluster(fence::apply(next, index, self.tables, self.group.batch())),
+                Proposal::Fence(next) => self.fence(next, index)?,
+                Proposal::Jump(jump) => self.jump(jump)?,
                 Proposal::Command(command) => self.command_of(None, None, term, command)?,
                 Proposal::Stamped(identity, command) => self.command_of(Some(identity), None, term, command)?,
                 Proposal::Once(id, identity, command) => {

@@ -5,12 +5,13 @@ use prost::Message as _;
 use super::{Command, Proposal, Tables};
 use crate::engine::{Batch, Family};
 use crate::fence::{Fence, KEY};
+use crate::jump::Jump;
 use crate::member::Answer;
 
 /// Whether `proposal` is applied while the fence is set. None of these changes anything that etcd's directory holds.
 pub(crate) fn admits(proposal: &Proposal) -> bool {
     match proposal {
-        Proposal::Fence(_) => true,
+        Proposal::Fence(_) | Proposal::Jump(_) => true,
         Proposal::Command(command) => admits_command(command),
         // Root has to log in to cancel.
         Proposal::Auth(change) => change.is_login(),
@@ -22,6 +23,13 @@ pub(crate) fn admits(proposal: &Proposal) -> bool {
 /// A member cannot start without publishing itself.
 fn admits_command(command: &Command) -> bool {
     matches!(command, Command::MemberPublish { .. } | Command::Alarm(_))
+}
+
+/// Keeps a jump for the cancellation.
+pub(crate) fn defer(jump: Jump, tables: &Tables, batch: &mut Batch) {
+    let next = tables.members.fence().get().deferring(jump);
+    batch.put(Family::Meta, KEY, next.encode_to_vec());
+    tables.members.fence().replace(next);
 }
 
 /// Applies the proposal `next`, which is in the entry at `index`.

@@ -12,6 +12,7 @@ use crate::auth::{Auth, Identity};
 use crate::command::{Command, Error, decode_header};
 use crate::engine::Batch;
 use crate::fence::Fence;
+use crate::jump::Jump;
 
 /// One request of a log entry.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,6 +26,13 @@ pub enum Logged {
     Auth,
     /// A change of the cluster's own tables.
     Cluster,
+    /// A jump of the revision.
+    Jump {
+        /// It had no effect if the store was above this revision.
+        known: i64,
+        /// The new revision.
+        to: i64,
+    },
     /// A Txn that had no effect, because its request ID was applied before or has expired; or any request of a batch that was
     /// applied before, or that came while the fence was set.
     Skipped,
@@ -37,6 +45,7 @@ pub struct LogReader {
     requests: Requests,
     batches: Batches,
     fence: Fence,
+    jumped_to: i64,
 }
 
 impl LogReader {
@@ -52,11 +61,8 @@ impl LogReader {
         }
         let mut logged = |proposal| match proposal {
             proposal if self.fence.is_set() && !fence::admits(&proposal) => Logged::Skipped,
-            Proposal::Fence(next) => {
-                if next.follows(self.fence) {
-                    self.fence = next;
-                }
-                Logged::Cluster
+            Proposal::Fence(next) if next.follows(self.fence) => {
+                std::mem::replace(&mut self.fence, next).jump.map_or(Logged::Cluster, |jump| self.jump(jump))
             }
             Proposal::Command(command) => self.command(None, command),
             Proposal::Stamped(identity, command) => self.command(Some(identity), command),
@@ -76,9 +82,23 @@ impl LogReader {
                 self.auth.apply(change, index, &mut Batch::default()).ok();
                 Logged::Auth
             }
-            Proposal::Cluster(_) => Logged::Cluster,
+            Proposal::Fence(_) | Proposal::Cluster(_) => Logged::Cluster,
+            Proposal::Jump(jump) => self.jump(jump),
         };
         (0..count).map(|_| Proposal::decode(&mut entry).map(&mut logged)).collect()
+    }
+
+    fn jump(&mut self, jump: Jump) -> Logged {
+        if self.fence.is_set() {
+            self.fence = self.fence.deferring(jump);
+            return Logged::Cluster;
+        }
+        // Members that lost the same revisions each propose a jump, and not each one counts.
+        if let Some(to) = jump.target(self.jumped_to) {
+            self.auth.jump(to, &mut Batch::default());
+            self.jumped_to = to;
+        }
+        Logged::Jump { known: jump.known, to: jump.to }
     }
 
     fn command(&self, identity: Option<Identity>, command: Command) -> Logged {

@@ -23,3 +23,4 @@ pub use crate::command::{
     Applied, BatchId, Command, Error as CommandError, HEADER_BYTES, Outcome, Refusal, VERSION, decode_header,
     encode_header,
 };
+pub(crate) use proposal::has_jump;

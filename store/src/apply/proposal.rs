@@ -11,6 +11,7 @@ use super::requests::{RequestId, Skipped};
 use crate::auth::Identity;
 use crate::command::{Applied, Command, Error, Outcome, Refusal, txn};
 use crate::fence::Fence;
+use crate::jump::Jump;
 use crate::member::version;
 use crate::{auth, member};
 
@@ -21,6 +22,7 @@ const ONCE: u8 = 15;
 /// An auth change with a grant by etcd's rule. Under [`AUTH`], an older release would skip it and diverge; at this kind it exits.
 const ETCD_GRANT: u8 = 18;
 const FENCE: u8 = 19;
+const JUMP: u8 = 20;
 
 /// One request in a log entry.
 #[derive(Clone, Debug, PartialEq)]
@@ -35,6 +37,8 @@ pub(crate) enum Proposal {
     Cluster(member::Change),
     /// Sets or cancels the fence. Its answer is [`Answer::Cluster`].
     Fence(Fence),
+    /// Raises the revision. Its answer is [`Answer::Cluster`].
+    Jump(Jump),
 }
 
 /// The result of applying a [`Proposal`] of the same variant.
@@ -88,6 +92,7 @@ impl Proposal {
             Proposal::Cluster(change) => change.version_needed(),
             Proposal::Once(..) => version::REQUEST_IDS,
             Proposal::Fence(_) => version::FENCE,
+            Proposal::Jump(_) => version::JUMPS,
         }
     }
 
@@ -101,6 +106,7 @@ impl Proposal {
             Proposal::Auth(change) => change.encoded_len(),
             Proposal::Cluster(change) => change.encoded_len(),
             Proposal::Fence(fence) => fence.encoded_len(),
+            Proposal::Jump(jump) => jump.encoded_len(),
         }
     }
 
@@ -121,6 +127,7 @@ impl Proposal {
             Proposal::Auth(change) => encode_message(AUTH, change, out),
             Proposal::Cluster(change) => encode_message(CLUSTER, change, out),
             Proposal::Fence(fence) => encode_message(FENCE, fence, out),
+            Proposal::Jump(jump) => encode_message(JUMP, jump, out),
         }
     }
 
@@ -130,11 +137,17 @@ impl Proposal {
             Some(&(AUTH | ETCD_GRANT)) => decode_message(buf).map(Proposal::Auth),
             Some(&CLUSTER) => decode_message(buf).map(Proposal::Cluster),
             Some(&FENCE) => decode_message(buf).map(Proposal::Fence),
+            Some(&JUMP) => decode_message(buf).map(Proposal::Jump),
             Some(&STAMPED) => decode_stamped(split_body(buf)?.1).ok_or(Error::Body(STAMPED)),
             Some(&ONCE) => decode_once(split_body(buf)?.1).ok_or(Error::Body(ONCE)),
             _ => Command::decode(buf).map(Proposal::Command),
         }
     }
+}
+
+/// Whether one of the first `count` of `commands` is a jump. It decodes none.
+pub(crate) fn has_jump(mut commands: Bytes, count: u32) -> bool {
+    (0..count).map_while(|_| split_body(&mut commands).ok()).any(|(kind, _)| kind == JUMP)
 }
 
 fn encode_message(kind: u8, message: &impl Message, out: &mut BytesMut) {

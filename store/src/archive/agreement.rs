@@ -18,6 +18,8 @@ pub(crate) const WISHES_PATH: &str = "/members/archive";
 pub(super) struct Wishes {
     pub(super) retention: Option<Retention>,
     pub(super) recipients: Vec<String>,
+    /// Its key file is empty.
+    pub(super) is_plain: bool,
 }
 
 impl Wishes {
@@ -28,6 +30,7 @@ impl Wishes {
         Wishes {
             retention: options.archive.destination.as_ref().map(|_| retention),
             recipients: options.archive.recipients.clone(),
+            is_plain: options.archive.is_plain,
         }
     }
 }
@@ -80,17 +83,26 @@ impl Votes {
 
     /// Every key that a voter names. One of the `present` keys is dropped only if all voters have responded without it.
     pub(super) fn recipients(&self, present: &[String]) -> Vec<String> {
-        let kept = if self.0.iter().all(Option::is_some) { &[] } else { present };
+        let kept = if self.are_complete() { &[] } else { present };
         let all: BTreeSet<&String> = self.wishes().flat_map(|it| &it.recipients).chain(kept).collect();
         all.into_iter().cloned().collect()
+    }
+
+    pub(super) fn are_complete(&self) -> bool {
+        self.0.iter().all(Option::is_some)
+    }
+
+    /// Whether every voter with an archive asks for the end of its encryption. A missing flag may be a mistake.
+    pub(super) fn end_encryption(&self) -> bool {
+        self.are_complete()
+            && self.wishes().any(|it| it.is_plain)
+            && self.wishes().all(|it| it.is_plain || it.retention.is_none())
     }
 
     /// A sentence about each of this member's flags that does not hold.
     pub(super) fn dissent(&self, own: &Wishes) -> Vec<String> {
         let retention = match self.retention() {
-            None if self.0.iter().all(Option::is_some) => {
-                Some("most voters have no archive, so nothing expires".to_owned())
-            }
+            None if self.are_complete() => Some("most voters have no archive, so nothing expires".to_owned()),
             agreed => agreed.filter(|it| Some(*it) != own.retention).map(|Retention { backups, seconds }| {
                 format!("this member's retention is not the majority's, which is {backups} backups and {seconds} s")
             }),
@@ -121,6 +133,7 @@ mod tests {
         let wishes = |backups| Wishes {
             retention: Some(Retention { backups, seconds: backups }),
             recipients: Vec::from_iter((backups == 60).then(|| "key".to_owned())),
+            is_plain: false,
         };
         Votes(backups.iter().map(|it| (*it > 0).then(|| Vote { wishes: wishes(*it), offset: None })).collect())
     }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::catalog::{Kind, Part, Timeline};
 use super::record::{Record, digest};
 use super::task::{Member, Target, detached};
-use super::{Time, envelope};
+use super::{Time, envelope, integrity};
 use crate::backup;
 use crate::recovery::failed;
 
@@ -66,7 +66,7 @@ impl Backups {
             // As with scheduled backups, young data does not wait for the interval.
             None => {
                 let data_age = between(record.backups.first().map_or(0, |it| it.running), record.backed_up).as_secs();
-                let is_early = age >= crate::tasks::backup::early_gap(newest.revision, newest.bytes, data_age);
+                let is_early = age >= crate::backup::early::early_gap(newest.revision, newest.bytes, data_age);
                 newest.end < record.newest_end() || (is_early && member.host.status().revision != newest.revision)
             }
         };
@@ -84,8 +84,9 @@ impl Backups {
             // A hung upload must keep neither the log nor the state open.
             drop(host);
             let uploaded = exported.and_then(|(file, time)| {
-                let (part, file) = prepare(file, time, recipients.as_deref(), &target)?;
+                let (part, mut file) = prepare(file, time, recipients.as_deref(), &target)?;
                 target.require_room(part.bytes)?;
+                integrity::put_checksum(&target.destination, &name, &part, checksum(&mut file)?)?;
                 target.destination.upload(&part.path(&name), &file).map(|()| part)
             });
             match &uploaded {
@@ -101,6 +102,13 @@ impl Backups {
         });
         self.running = Some((timeline.to_owned(), running.boxed()));
     }
+}
+
+fn checksum(file: &mut File) -> io::Result<u32> {
+    file.rewind()?;
+    let mut writer = crc32c::Crc32cWriter::new(io::sink());
+    io::copy(&mut io::BufReader::with_capacity(1 << 20, file), &mut writer)?;
+    Ok(writer.crc32c())
 }
 
 /// Verifies and packs a backup, and returns it as a file without a name.

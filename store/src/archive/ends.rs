@@ -20,6 +20,11 @@ pub struct End {
     pub revision: i64,
     /// The index after its last log entry.
     pub entries: u64,
+    /// The id of the cluster that has written it. Releases up to 0.6.0 record none.
+    pub cluster_id: Option<u64>,
+    flags_id: Option<u64>,
+    /// What its record calls that cluster.
+    pub cluster: String,
 }
 
 /// Visits each timeline, beginning with `first`. Blocks, and needs no key.
@@ -31,17 +36,54 @@ pub fn visit_ends(destination: &Destination, first: Option<&str>, visit: &mut dy
     names.retain(|name| name.starts_with(TIMELINE_PREFIX));
     names.sort_by_key(|name| Some(name.as_str()) != first);
     for name in names {
-        let record = Published::fetch_intact(destination, &name)?.map(|it| it.record);
-        let recorded = record.iter().flat_map(|it| it.backups.iter().map(|it| it.revision).chain([it.revision])).max();
-        // The last segment is uploaded before the record that names it.
-        let is_listed = record.is_none() || Some(name.as_str()) == first;
-        let listed = is_listed.then(|| Timeline::list_recent(destination, name.clone())).transpose()?;
-        let parts = || listed.iter().flat_map(Timeline::parts);
-        if let Some(revision) = parts().map(|it| it.revision).chain(recorded).max() {
-            let entries = parts().map(|it| it.end).chain(record.as_ref().map(|it| it.end)).max().unwrap_or(0);
-            let parent = record.and_then(|it| it.parent?.point.parse::<NamedPoint>().ok()).map(|it| it.timeline);
-            visit(End { timeline: name, parent, revision, entries });
-        }
+        let is_listed = Some(name.as_str()) == first;
+        end_of(destination, name, is_listed)?.into_iter().for_each(&mut *visit);
     }
     Ok(())
+}
+
+/// The last segment is uploaded before the record that names it, so only a timeline that `is_listed` is certain to include it.
+fn end_of(destination: &Destination, name: String, is_listed: bool) -> io::Result<Option<End>> {
+    let record = Published::fetch_intact(destination, &name)?.map(|it| it.record);
+    let recorded = record.iter().flat_map(|it| it.backups.iter().map(|it| it.revision).chain([it.revision])).max();
+    let listed =
+        (is_listed || record.is_none()).then(|| Timeline::list_recent(destination, name.clone())).transpose()?;
+    let parts = || listed.iter().flat_map(Timeline::parts);
+    let Some(revision) = parts().map(|it| it.revision).chain(recorded).max() else { return Ok(None) };
+    let record = record.unwrap_or_default();
+    let entries = parts().map(|it| it.end).fold(record.end, u64::max);
+    let parent = record.parent.and_then(|it| it.point.parse::<NamedPoint>().ok()).map(|it| it.timeline);
+    Ok(Some(End {
+        timeline: name,
+        parent,
+        revision,
+        entries,
+        cluster_id: record.cluster_id,
+        flags_id: record.flags_id,
+        cluster: record.cluster,
+    }))
+}
+
+/// The highest revision in the timelines of `epoch`, or without one in those of the cluster with this id. Blocks.
+pub(crate) fn highest_revision(destination: &Destination, cluster_id: u64, epoch: Option<u64>) -> io::Result<i64> {
+    let Some(epoch) = epoch else {
+        return Ok(newest_of_cluster(destination, cluster_id, None)?.map_or(0, |end| end.revision));
+    };
+    let prefix = format!("{TIMELINE_PREFIX}{epoch:016x}");
+    let mut highest = 0;
+    for name in destination.directories()?.into_iter().filter(|name| name.starts_with(&prefix)) {
+        highest = highest.max(end_of(destination, name, true)?.map_or(0, |end| end.revision));
+    }
+    Ok(highest)
+}
+
+/// The timeline with the highest revision among those of a cluster id, and of `--archive-name` if that is set. Blocks.
+pub(crate) fn newest_of_cluster(destination: &Destination, id: u64, name: Option<&str>) -> io::Result<Option<End>> {
+    let mut ends = Vec::new();
+    visit_ends(destination, None, &mut |end| ends.push(end))?;
+    ends.retain(|end| {
+        [end.cluster_id, end.flags_id].contains(&Some(id)) && name.is_none_or(|name| name == end.cluster)
+    });
+    let listed: io::Result<Vec<_>> = ends.into_iter().map(|end| end_of(destination, end.timeline, true)).collect();
+    Ok(listed?.into_iter().flatten().max_by_key(|end| end.revision))
 }

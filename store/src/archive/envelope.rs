@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Seek as _, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use age::{DecryptError, Decryptor, Encryptor, Identity, Recipient, pq, x25519};
 use fairlead_etcdfile::bolt;
@@ -37,6 +38,7 @@ pub struct Keys {
     path: Option<PathBuf>,
     identities: Arc<[Box<dyn Identity + Send + Sync>]>,
     recipients: Vec<String>,
+    have_opened: Arc<AtomicBool>,
 }
 
 // Keys never change. The released `Archive` has these traits, and holds them.
@@ -81,13 +83,18 @@ impl Keys {
             return Err(format!("it has {} keys, and needs 1 to {KEYS_MAX}", recipients.len()));
         }
         pack(&recipients, &mut io::empty(), &mut io::sink()).map_err(|error| error.to_string())?;
-        Ok(Keys { path: None, identities: identities.into(), recipients })
+        Ok(Keys { path: None, identities: identities.into(), recipients, have_opened: Arc::default() })
     }
 
     /// The public keys, also those of the secret ones.
     #[must_use]
     pub fn recipients(&self) -> &[String] {
         &self.recipients
+    }
+
+    /// Whether an encrypted file has been read with them.
+    pub(super) fn have_opened(&self) -> bool {
+        self.have_opened.load(Ordering::Relaxed)
     }
 
     /// Whether it has a secret key, and that is one of `recipients`.
@@ -156,7 +163,10 @@ pub(super) fn unpack(
     let compressed: Box<dyn Read> = if input.fill_buf().map_err(unreadable)?.starts_with(AGE_MAGIC) {
         let identities = keys.identities.iter().map(|it| &**it as _);
         match Decryptor::new_buffered(input).and_then(|it| it.decrypt(identities)) {
-            Ok(decrypted) => Box::new(decrypted),
+            Ok(decrypted) => {
+                keys.have_opened.store(true, Ordering::Relaxed);
+                Box::new(decrypted)
+            }
             Err(DecryptError::NoMatchingKeys) => return Err(keys.do_not_open(name)),
             Err(DecryptError::Io(error)) => return Err(unreadable(error)),
             Err(_) => return Err(damaged(name, "its encryption header is invalid")),

@@ -22,6 +22,7 @@ use crate::{member, migration, simulated};
 
 /// How long a segment waits for proof that it is current, and a member for another's response.
 const RESPONSE_MAX: Duration = Duration::from_secs(1);
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Status {
@@ -30,6 +31,7 @@ pub(super) struct Status {
     /// The term of the leader that this member hears from, or is.
     pub(super) led: Option<u64>,
     pub(super) cluster_version: u32,
+    pub(super) cluster_id: u64,
     /// Random at each founding and restore.
     pub(super) epoch: Option<u64>,
     pub(super) revision: i64,
@@ -45,6 +47,10 @@ pub(super) trait Host: Send + Sync {
     fn restored_from(&self) -> io::Result<Option<String>>;
     /// The timelines of the restore's source, and of the data that it has replaced.
     fn earlier_timelines(&self) -> io::Result<Vec<String>>;
+    /// What the state knows of the archive that it was restored from.
+    fn origin(&self) -> io::Result<migration::Origin>;
+    /// The kernel's id of this boot, and the time since it. Nobody can set those.
+    fn uptime(&self) -> Option<(String, Duration)>;
 
     /// This machine's clock.
     fn own_time(&self) -> Time;
@@ -90,7 +96,7 @@ pub(super) struct Running {
 pub(super) fn owner(member: &str, data_dir: &std::path::Path) -> Owner {
     let read = |path| std::fs::read_to_string(path).ok().map(|text| text.trim().to_owned());
     let lock = data_dir.join("member/LOCK").metadata().ok();
-    let place = read("/proc/sys/kernel/random/boot_id").zip(lock);
+    let place = read(BOOT_ID).zip(lock);
     Owner {
         member: member.to_owned(),
         host: read("/proc/sys/kernel/hostname").unwrap_or_default(),
@@ -116,6 +122,7 @@ impl Host for Running {
             leading: self.feed.leading(),
             led: raft.leader.map(|_| raft.term),
             cluster_version: members.cluster_version(),
+            cluster_id: raft.cluster,
             epoch: members.request_epoch(),
             revision: self.ctx.mvcc.revision(),
         }
@@ -137,6 +144,20 @@ impl Host for Running {
 
     fn earlier_timelines(&self) -> io::Result<Vec<String>> {
         restored::earlier_timelines(&self.data_dir)
+    }
+
+    fn origin(&self) -> io::Result<migration::Origin> {
+        let mut origin = self.feed.origin()?;
+        if origin.recipients.is_empty() {
+            origin.recipients = restored::keys(&self.data_dir)?;
+        }
+        Ok(origin)
+    }
+
+    fn uptime(&self) -> Option<(String, Duration)> {
+        let uptime = std::fs::read_to_string("/proc/uptime").ok()?;
+        let uptime = Duration::try_from_secs_f64(uptime.split(' ').next()?.parse().ok()?).ok()?;
+        Some((std::fs::read_to_string(BOOT_ID).ok()?.trim().to_owned(), uptime))
     }
 
     fn own_time(&self) -> Time {

@@ -3,6 +3,7 @@
 //! The times of the files, in the order of the log, form stretches in which the clock was steady. A time is clear if the clock
 //! has passed it once. Where the clock was set far back, one of the two sides had a wrong clock: the one that lies in the
 //! future, or else the one whose true times fit better between its neighbours, or else the shorter one. All its times are doubtful.
+//! Where it was set forward, so are the times that it has skipped, and those before them.
 
 use std::time::Duration;
 
@@ -51,8 +52,14 @@ struct Stretch {
     is_suspect: bool,
     /// Whether it is suspect by more than its length.
     is_wrong: bool,
-    /// Whether a running clock was set forward to its beginning.
+    /// Whether the clock was set forward to its beginning, or may have been.
     follows_step: bool,
+    /// Whether that is known.
+    is_step_certain: bool,
+    /// Whether it lies at a step forward, and may be the side with the wrong clock.
+    is_stepped: bool,
+    /// See [`Break::set_by`](super::record::Break::set_by), for its beginning.
+    set_by: i64,
 }
 
 impl Stretch {
@@ -91,11 +98,16 @@ impl Stretches {
             }
             stretches.push((jump.from, jump.before), false);
             stretches.push((jump.index, jump.after), true);
-            stretches.0.last_mut().expect("one has just begun").follows_step = jump.is_step;
+            let begun = stretches.0.last_mut().expect("one has just begun");
+            (begun.follows_step, begun.is_step_certain) = (jump.is_step || jump.is_unproven, jump.is_step);
+            begun.set_by = jump.set_by;
         }
         files.for_each(|file| stretches.push(file, false));
         for at in 1..stretches.0.len() {
             stretches.blame(at, now);
+        }
+        for at in 1..stretches.0.len() {
+            stretches.doubt_step(at, now);
         }
         // Only the record has the steps forward, where a wrong clock begins or ends.
         if timeline.record.is_none() && stretches.0.iter().any(|it| it.is_suspect) {
@@ -133,6 +145,22 @@ impl Stretches {
         wrong.iter_mut().for_each(|it| (it.is_suspect, it.is_wrong) = (true, is_known || fit == Fit::Exact));
     }
 
+    /// If the clock was set forward to the stretch `at`, and no side has been blamed, marks the wrong one: the later one if it
+    /// lies in the future, and otherwise all that the clock has shown since it last changed.
+    fn doubt_step(&mut self, at: usize, now: Time) {
+        let (before, after) = self.0.split_at_mut(at);
+        if !after[0].is_step_certain || after[0].is_suspect || before[at - 1].is_suspect {
+            return;
+        }
+        if after[0].last.since(now) > JUMP_MIN {
+            after[0].is_stepped = true;
+            return;
+        }
+        let changed = |it: usize| before[it].follows_step || before[it - 1].last.since(before[it].first) > JUMP_MIN;
+        let first = (1..at).rfind(|it| changed(*it)).unwrap_or(0);
+        before[first..].iter_mut().for_each(|it| it.is_stepped = true);
+    }
+
     fn push(&mut self, reading: (u64, Time), begins: bool) {
         match self.0.last_mut().filter(|it| !begins && it.last.since(reading.1) <= SKEW_MAX) {
             Some(stretch) => {
@@ -147,6 +175,9 @@ impl Stretches {
                     is_suspect: false,
                     is_wrong: false,
                     follows_step: false,
+                    is_step_certain: false,
+                    is_stepped: false,
+                    set_by: 0,
                 });
             }
         }
@@ -172,14 +203,25 @@ impl Stretches {
         let trusted: Vec<&[Stretch]> = jumps.iter().copied().filter(|it| !has_suspect(it)).collect();
         match (&passes[..], &trusted[..]) {
             ([], _) if jumps.is_empty() => return Located::Outside,
-            ([(only, span)], []) if !only.is_suspect => return Located::Clear(*span),
-            ([], [pair]) if is_unseen(pair) && !pair[1].follows_step => return Located::Clear(between(pair)),
+            ([(only, span)], []) if !only.is_suspect && !only.is_stepped => return Located::Clear(*span),
+            ([], [pair]) if is_unseen(pair) && !pair[1].follows_step && !pair[1].is_stepped => {
+                return Located::Clear(between(pair));
+            }
             _ => {}
         }
         let mut candidates: Vec<Span> =
             passes.iter().map(|it| it.1).chain(jumps.iter().map(|it| between(it))).collect();
         for (first, last) in jumps.iter().copied().flatten().filter(|it| it.is_suspect).map(Stretch::ends) {
             candidates.extend([(first, first), (last, last)]);
+        }
+        // If the earlier clock was behind by the whole step, it showed the time so much sooner.
+        for pair in jumps.iter().filter(|pair| pair[0].is_stepped) {
+            let shown = time.plus(-(pair[1].first.since(pair[0].last).as_micros() as i64));
+            candidates.extend(pair[0].span(shown.clamp(pair[0].first, pair[0].last)));
+        }
+        // If the later clock is right, the earlier one was wrong by what it was set.
+        for pair in self.0.windows(2).filter(|pair| pair[0].is_stepped && pair[1].set_by != 0 && time < pair[1].first) {
+            candidates.extend(pair[0].span(time.plus(pair[1].set_by.saturating_neg()).min(pair[0].last)));
         }
         candidates.sort_unstable();
         candidates.dedup();
@@ -207,6 +249,8 @@ mod tests {
         for (number, &(first, last)) in stretches.iter().enumerate() {
             if number > 0 {
                 record.add_break(Break {
+                    is_unproven: false,
+                    set_by: 0,
                     from: end,
                     index: end,
                     before: at(stretches[number - 1].1),
@@ -262,9 +306,22 @@ mod tests {
     }
 
     #[test]
+    fn a_clock_that_was_set_back_in_a_stop_gives_the_point_of_the_right_time_too() {
+        let (mut timeline, mut record) = (Timeline::default(), Record::default());
+        for (end, second) in (0..).zip((1000..1030).chain([1100])) {
+            timeline.insert(Part { time: at(second), ..part(Kind::Segment, end, end + 1) });
+        }
+        let (before, after, set_by) = (at(1029), at(1100), -20_000_000);
+        record.add_break(Break { from: 30, index: 30, before, after, is_step: true, is_unproven: false, set_by });
+        timeline.record = Some(record);
+        let Located::Doubtful(candidates) = Stretches::of(&timeline, at(2000)).locate(at(1005)) else { panic!() };
+        assert_eq!(candidates, [(6, 7), (26, 27)]);
+    }
+
+    #[test]
     fn a_time_at_which_the_cluster_was_down_is_clear() {
         assert_eq!(locate(&[(1000, 1009), (1500, 1509)], true, 1200), Located::Clear((10, 10)));
-        assert_eq!(locate(&[(1000, 1009), (STEPPED_TO, 1909)], true, 1200), Located::Doubtful(vec![(10, 10)]));
+        assert_eq!(locate(&[(1000, 1009), (STEPPED_TO, 1909)], true, 1200), Located::Doubtful(vec![(1, 2), (10, 10)]));
         let with_wrong_clock = [(1000, 1009), (1500, 1509), (1300, 1301), (1512, 1520)];
         assert_eq!(locate(&with_wrong_clock, true, 1200), Located::Clear((10, 10)));
     }

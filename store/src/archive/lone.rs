@@ -114,9 +114,6 @@ impl LoneBackup {
             let state = Scratch::new(scratch)?;
             let until = (revision < last).then_some(revision);
             migration::load_until(&self.path, &*state.engine, until, self.progress).map_err(failed)?;
-            if let Some(name) = migration::timeline_in(&self.path) {
-                migration::name_timeline(&*state.engine, &name).map_err(failed)?;
-            }
             migration::export(&*state.engine.snapshot(), file)?;
             warnings.extend(until.map(|_| {
                 format!(

@@ -11,7 +11,8 @@
 mod agreement;
 mod audit;
 mod backups;
-mod bump;
+mod boot;
+
 mod catalog;
 mod choose;
 mod ends;
@@ -20,6 +21,7 @@ mod fetch;
 #[cfg(test)]
 mod history_test;
 mod host;
+mod integrity;
 mod key_checks;
 mod ledger;
 mod locate;
@@ -42,9 +44,10 @@ mod witness;
 mod writer;
 
 pub(crate) use agreement::{WISHES_PATH, wishes};
-pub use bump::{SHORT_REVISIONS_END, bumped_revision, short_bumped_revision};
+
 pub use choose::TimelineInfo;
 pub use ends::{End, visit_ends};
+pub(crate) use ends::{highest_revision, newest_of_cluster};
 pub use envelope::{Keys, unpack_backup};
 pub use lone::LoneBackup;
 pub use point::{Change, Extracted, NamedPoint, Point, Position, Range};
@@ -53,9 +56,9 @@ pub use reader::{Archive, ReadOptions};
 pub(crate) use replay::fuzz;
 pub(crate) use report::{Health, report};
 pub use report::{REPORT_PATH, Report};
-pub use restored::{hash_restored, note_earlier_timelines, note_parent, timeline_of_backup};
+pub use restored::{hash_restored, note_earlier_timelines, note_keys, note_parent, timeline_of_backup};
 pub use retention::{hold, hold_reason, release};
-pub(crate) use task::Archiver;
+pub(crate) use task::{Archiver, detached};
 
 pub use crate::options::archive::Settings;
 pub use crate::restore::SCRATCH_PREFIX;

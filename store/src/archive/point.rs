@@ -5,8 +5,9 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 
+use super::Time;
 use super::catalog::TIMELINE_PREFIX;
-use super::{Time, bump};
+use crate::jump::STEP;
 
 /// A place in a timeline's log: after all entries before `entry`, and after the first `request` requests of that one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -147,11 +148,10 @@ pub struct Extracted {
 }
 
 impl Extracted {
-    /// A bump that is safe for clients. It is rounded, so that members agree on it even while the archive grows.
+    /// A bump for a restore into etcd, which makes no jump. It is rounded, so that members agree on it even while the archive grows.
     #[must_use]
     pub fn bump(&self) -> u64 {
-        // It is not known how many members will be restored.
-        bump::bumped_revision(self.newest_revision.max(self.revision), usize::MAX).abs_diff(self.revision)
+        (self.newest_revision.max(self.revision) / STEP + 2).saturating_mul(STEP).abs_diff(self.revision)
     }
 
     /// The point, if it is from an archive.

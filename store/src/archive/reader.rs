@@ -146,7 +146,15 @@ impl Archive {
             };
             match attempt() {
                 Ok((Replayed { revision, position, time }, last_time, state)) => {
-                    migration::name_timeline(&*state.engine, &name).map_err(failed)?;
+                    // The record has the newest keys. An old point may have earlier ones, or none.
+                    let mut origin = migration::Origin::of_state(&*state.engine.snapshot()).map_err(failed)?;
+                    origin.timeline = Some(name.clone());
+                    if let Some(record) = &self.timelines[0].record {
+                        origin.recipients.clone_from(&record.recipients);
+                    }
+                    let mut batch = crate::engine::Batch::default();
+                    origin.save(&mut batch);
+                    state.engine.write(batch).map_err(failed)?;
                     migration::export(&*state.engine.snapshot(), file)?;
                     return Ok(Extracted {
                         revision,

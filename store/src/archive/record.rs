@@ -30,6 +30,9 @@ pub(super) struct Record {
     pub(super) generation: u64,
     pub(super) timeline: String,
     pub(super) cluster: String,
+    pub(super) cluster_id: Option<u64>,
+    /// The id that the writer's flags would give a new cluster. It is another after a restore with a new token.
+    pub(super) flags_id: Option<u64>,
     pub(super) destination: String,
     pub(super) parent: Option<Parent>,
     pub(super) writer: Owner,
@@ -38,7 +41,7 @@ pub(super) struct Record {
     /// That of a writer which may have been another cluster's, and the value of `running` until which it holds too.
     pub(super) inherited: Option<(Retention, i64)>,
     pub(super) recipients: Vec<String>,
-    /// Whether `recipients` are those of the timeline that this one began from, and no voter has named a key yet.
+    /// Whether no voter names a key, so that `recipients` are the earlier ones, or those of an earlier timeline.
     pub(super) has_parent_keys: bool,
     /// The [`digest`] of the newest backup's recipients, or [`MIXED_KEYS`] if they have changed since it began.
     pub(super) backup_recipients: u32,
@@ -108,9 +111,15 @@ pub(super) struct Break {
     pub(super) before: Time,
     #[serde(with = "microseconds")]
     pub(super) after: Time,
-    /// Whether the clock was set forward while the leader ran, so that the times between are no stop of the cluster.
+    /// Whether the clock was set forward, so that the times between are no stop of the cluster.
     #[serde(default)]
     pub(super) is_step: bool,
+    /// Whether it may have been, during a reboot.
+    #[serde(default)]
+    pub(super) is_unproven: bool,
+    /// By how many microseconds the clock was set during a stop, if that is known. Negative if it was set back.
+    #[serde(default)]
+    pub(super) set_by: i64,
 }
 
 mod microseconds {
@@ -165,15 +174,15 @@ impl Record {
 
     /// Takes the retention and the keys that the voters want.
     pub(super) fn adopt(&mut self, votes: &Votes) {
-        self.has_parent_keys &= votes.recipients(&[]).is_empty();
-        let recipients =
-            if self.has_parent_keys { self.recipients.clone() } else { votes.recipients(&self.recipients) };
+        let is_kept = votes.recipients(&[]).is_empty() && !votes.end_encryption();
+        self.has_parent_keys = is_kept && !self.recipients.is_empty() && (self.has_parent_keys || votes.are_complete());
+        let recipients = if is_kept { self.recipients.clone() } else { votes.recipients(&self.recipients) };
         let recipients = of_one_kind(recipients, &self.recipients);
         if recipients != self.recipients {
             self.backup_recipients = MIXED_KEYS;
         }
         if recipients.is_empty() && !self.recipients.is_empty() {
-            tracing::warn!(target: "archive", "no voter has --archive-key-file, so the archive is no longer encrypted");
+            tracing::warn!(target: "archive", "every voter has an empty --archive-key-file, so the archive is no longer encrypted");
         }
         (self.retention, self.recipients) = (votes.retention().or(self.retention), recipients);
     }
@@ -235,6 +244,8 @@ pub(super) struct Published {
     pub(super) claim: Option<u32>,
     /// The process to which the writer has responded that it is.
     pub(super) rejected: Option<u32>,
+    /// That of the clock which gave the newest file its time.
+    pub(super) boot: Option<super::boot::Boot>,
 }
 
 fn path(timeline: &str) -> String {
@@ -313,7 +324,7 @@ mod tests {
     fn adopt(record: &mut Record, keys: &str) -> String {
         use super::super::agreement::{Vote, Wishes};
         let vote =
-            |key: &str| Vote { wishes: Wishes { retention: None, recipients: vec![key.to_owned()] }, offset: None };
+            |key: &str| Vote { wishes: Wishes { recipients: vec![key.to_owned()], ..Wishes::default() }, offset: None };
         record.adopt(&Votes(keys.split(' ').map(|key| (key != "-").then(|| vote(key))).collect()));
         record.recipients.join(" ")
     }
@@ -352,6 +363,8 @@ mod tests {
             record.add_backup(index, 1);
             record.add_gap(index, index + 1);
             record.add_break(Break {
+                is_unproven: false,
+                set_by: 0,
                 from: index,
                 index,
                 before: Time(1),

@@ -12,11 +12,11 @@ use super::segment::{Segment, damaged};
 use super::{Change, Point, Position, Time};
 use crate::apply::batches::Tracked;
 use crate::apply::stamp::{Stamp, commands_length};
-use crate::apply::{Applier, decode_header, encode_header, offline_applier};
+use crate::apply::{Applier, decode_header, encode_header, has_jump, offline_applier};
 use crate::engine::{Batch, Engine, Family};
 use crate::log::{Entry, LogId};
 use crate::meta;
-use crate::mvcc::Mvcc;
+use crate::mvcc::{Jumps, Mvcc};
 use crate::planted::{self, NamedBug};
 use crate::raft::History;
 use crate::raft::offline::{Content, content};
@@ -81,6 +81,11 @@ impl<'a, 'v> Replay<'a, 'v> {
 
     /// Gives the state an index that depends only on the point, so that members agree on it whichever backup they began with.
     pub(super) fn finish(self, engine: &dyn Engine) -> io::Result<Replayed> {
+        if let Point::Revision(wanted) = self.point
+            && Jumps::load(|key| engine.get(Family::Meta, key)).map_err(failed)?.skips(wanted)
+        {
+            return Err(io::Error::other(format!("the store never had revision {wanted}, which it has skipped")));
+        }
         let term = meta::applied(&*engine.snapshot()).map_err(failed)?.map_or(0, |(term, _)| term);
         let mut batch = Batch::default();
         batch.put(Family::Meta, meta::APPLIED, meta::encode_applied(term, self.position.end().saturating_sub(1)));
@@ -121,8 +126,11 @@ impl<'a, 'v> Replay<'a, 'v> {
                 return Err(io::Error::other(format!("there is no point {at}: that entry has {count} requests")));
             }
             Point::Position(at) => at.entry == index && at.request < count,
-            // A request raises the revision by at most one.
-            Point::Revision(revision) => self.revision() + self.group_size.1 + i64::from(count) >= revision,
+            // Any request but a jump raises the revision by at most one.
+            Point::Revision(revision) => {
+                self.revision() + self.group_size.1 + i64::from(count) >= revision
+                    || header.as_ref().is_some_and(|it| has_jump(it.2.clone(), count))
+            }
             Point::Newest | Point::Time(_) => false,
         };
         let Some((id, count, mut commands)) = header else { return Ok(()) };

@@ -56,6 +56,11 @@ pub struct Report {
     pub warnings: Vec<String>,
 }
 
+impl Report {
+    /// How the warning begins that says that the check has not ended.
+    pub const NO_RESPONSE: &str = "the destination has not responded";
+}
+
 /// The end of the newest backup's chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Newest {
@@ -79,6 +84,7 @@ pub(super) struct Findings {
     pub(super) write_error: Option<String>,
     pub(super) backup_error: Option<String>,
     pub(super) expiry_error: Option<String>,
+    pub(super) read_error: Option<String>,
     pub(super) probe_error: Option<String>,
     pub(super) probe_warnings: Vec<String>,
     pub(super) vote_warnings: Vec<String>,
@@ -127,6 +133,7 @@ impl Findings {
         }
         report.problems.extend(said("cannot archive", &self.write_error));
         report.problems.extend(said("cannot archive a backup", &self.backup_error));
+        report.problems.extend(said("cannot read an archived file", &self.read_error));
         report.warnings.extend(said("cannot delete expired files", &self.expiry_error));
         report.warnings.extend(self.losses.iter().take(LOSSES_SHOWN).cloned());
         report
@@ -186,11 +193,10 @@ pub(crate) async fn report(ctx: &Context, health: &Health, wants_check: bool) ->
     }
     let ((mut report, done), status) = (health.assessed.borrow().clone(), ctx.consensus.status());
     if is_checked && done < health.wanted_check() && report.problems.is_empty() {
-        report.warnings.push(format!("the destination has not responded within {} s", CHECK_WAIT.as_secs()));
+        report.warnings.push(format!("{} within {} s", Report::NO_RESPONSE, CHECK_WAIT.as_secs()));
     }
     if let Some(record) = super::ledger::decode(&ctx.members.archive_record()).filter(|_| destination.is_some()) {
-        let advice =
-            "the archive is encrypted to the keys of the timeline that this one began from; set --archive-key-file";
+        let advice = "the archive is encrypted to its earlier keys; set --archive-key-file, to an empty file to end the encryption";
         report.warnings.extend(record.has_parent_keys.then(|| advice.to_owned()));
         (report.is_encrypted, report.timeline) = (!record.recipients.is_empty(), Some(record.timeline));
     }

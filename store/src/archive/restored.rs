@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::Path;
 
-use super::NamedPoint;
+use super::{Keys, NamedPoint};
 use crate::mvcc::{self, Hashed, Mvcc};
 use crate::recovery::failed;
 use crate::{migration, raft, restore};
@@ -14,6 +14,8 @@ const PARENT: &str = "member/archive-parent";
 
 /// Has a timeline's name in each line. The first timeline inherits the keys of the first of them that the destination has.
 const EARLIER: &str = "member/archive-earlier";
+/// Has a public key in each line: those of the key file that has opened the source, for a backup that names none.
+const KEYS: &str = "member/archive-keys";
 
 /// Notes the point from which a data directory was restored.
 ///
@@ -29,6 +31,18 @@ pub fn note_parent(data_dir: &Path, point: &NamedPoint) -> io::Result<()> {
 /// If the file cannot be written.
 pub fn note_earlier_timelines(data_dir: &Path, names: &[String]) -> io::Result<()> {
     if names.is_empty() { Ok(()) } else { write_note(&data_dir.join(EARLIER), &names.join("\n")) }
+}
+
+/// Notes the public keys of `keys`, if the restore has needed them.
+///
+/// # Errors
+/// If the file cannot be written.
+pub fn note_keys(data_dir: &Path, keys: &Keys) -> io::Result<()> {
+    if keys.have_opened() { write_note(&data_dir.join(KEYS), &keys.recipients().join("\n")) } else { Ok(()) }
+}
+
+pub(super) fn keys(data_dir: &Path) -> io::Result<Vec<String>> {
+    Ok(read_note(&data_dir.join(KEYS))?.unwrap_or_default().lines().map(str::to_owned).collect())
 }
 
 /// The timeline of the cluster that has saved the plain backup at `path`. Backups of etcd, and up to 0.5.0, name none.

@@ -147,7 +147,7 @@ pub(super) async fn take_over(member: &Member, term: u64, past: Past<'_>, votes:
                 member.report_losses(vec![format!("all files of {first_name} are missing")], false);
             }
             let (parent, recipients) = restored_from(member).await?.unzip();
-            record.recipients.extend(earlier_keys(member).await?.or(recipients).into_iter().flatten());
+            record.recipients.extend(earlier_keys(member, recipients).await?);
             begin_record(&mut record, first_name, parent, position)
         }
     };
@@ -157,10 +157,12 @@ pub(super) async fn take_over(member: &Member, term: u64, past: Past<'_>, votes:
         tracing::info!(target: "archive", timeline = record.timeline, member = record.writer.member, host = record.writer.host, "continuing the timeline of a writer that has stopped; its retention holds for its files");
     }
     (record.cluster, record.writer) = (host.cluster_name(), Owner { term, ..host.owner() });
+    record.cluster_id = Some(status.cluster_id);
+    record.flags_id = member.flags_id.or(record.flags_id);
     record.destination = member.target.destination.to_string();
     record.adopt(votes);
     if record.has_parent_keys {
-        tracing::warn!(target: "archive", "no voter has --archive-key-file, so the archive keeps the keys of this cluster's earlier timeline");
+        tracing::warn!(target: "archive", "no voter has --archive-key-file, so the archive keeps its earlier keys");
     }
     ledger.store(host, record).await?;
     Ok(found)
@@ -199,16 +201,19 @@ async fn restored_from(member: &Member) -> io::Result<Option<(Parent, Vec<String
     Ok(Some((Found { timeline, head: None, published }.as_parent(point.to_string()), recipients)))
 }
 
-/// The keys of the first of this cluster's earlier timelines at this destination. A plain one may have ended encryption on purpose.
-async fn earlier_keys(member: &Member) -> io::Result<Option<Vec<String>>> {
+/// The keys of this cluster before its restore. The source's timeline has newer ones than the backup, and may have ended its
+/// encryption on purpose. `parent` has those of the timeline that the restore has read, if that is at this destination.
+async fn earlier_keys(member: &Member, parent: Option<Vec<String>>) -> io::Result<Vec<String>> {
     let (destination, names) = (member.target.destination.clone(), member.host.earlier_timelines()?);
+    let origin = member.host.origin()?;
     detached(move || {
         for name in names {
-            if let Some(published) = Published::fetch_intact(&destination, &name)? {
-                return Ok(Some(published.record.recipients));
+            let keys = Published::fetch_intact(&destination, &name)?.map(|it| it.record.recipients);
+            if let Some(keys) = keys.filter(|keys| !keys.is_empty() || origin.timeline.as_ref() == Some(&name)) {
+                return Ok(keys);
             }
         }
-        Ok(None)
+        Ok(parent.filter(|keys| !keys.is_empty()).unwrap_or(origin.recipients))
     })
     .await
 }

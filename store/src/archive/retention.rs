@@ -6,9 +6,9 @@ use std::io::{self, ErrorKind};
 
 use fairlead_destination::Destination;
 
-use super::audit;
 use super::catalog::{Kind, Part, Timeline};
 use super::record::Record;
+use super::{audit, integrity};
 
 /// While this object is in the archive's root, no timeline expires.
 const HOLD: &str = "hold";
@@ -94,6 +94,7 @@ pub(super) fn sweep(destination: &Destination, record: &Record) -> io::Result<Sw
                 (if parts[0].kind == Kind::Backup { "backups" } else { "segments" }, record.retention);
             tracing::info!(target: "archive", count = paths.len(), first = paths.first(), last = paths.last(), ?retention, "deleted expired {kind}");
         }
+        integrity::delete_checksums(destination, &timeline.name, record.kept_from)?;
         Ok(expired.len())
     };
     Ok(Swept { deleted: delete(), losses: audit::losses(&timeline, record, 0) })

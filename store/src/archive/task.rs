@@ -62,6 +62,8 @@ pub(super) struct Member {
     pub(super) interval: Duration,
     pub(super) backup_interval: Duration,
     pub(super) wishes: Wishes,
+    /// The id of the cluster that this member's flags would found.
+    pub(super) flags_id: Option<u64>,
     /// The source of its keys, if that can be read again.
     pub(super) key_file: Option<PathBuf>,
     pub(super) metrics: Metrics,
@@ -98,7 +100,7 @@ impl Target {
 }
 
 /// Runs `work` on a thread that nothing joins, so that a hung destination cannot delay the member's exit.
-pub(super) fn detached<T: Send + 'static>(
+pub(crate) fn detached<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> impl Future<Output = io::Result<T>> {
     let (done, result) = oneshot::channel();
@@ -123,6 +125,11 @@ impl Archiver {
         let (mut archiver, options) = (Archiver::default(), &ctx.extras().options);
         let (metrics, interval) = (Metrics::register(ctx.metrics.registry())?, options.archive.interval);
         let Some(destination) = options.archive.destination.clone() else { return Ok(archiver) };
+        if !options.archive.recipients.is_empty()
+            && let Err(error) = feed.note_keys(&options.archive.recipients)
+        {
+            tracing::warn!(target: "archive", %error, "cannot note the keys for the first backups");
+        }
         feed.enable(!interval.is_zero());
         let (data_dir, reserve) = (config.data_dir.clone(), ctx.disk.clone());
         let host = Arc::new(Running {
@@ -137,6 +144,7 @@ impl Archiver {
             interval,
             backup_interval: options.backup.interval,
             wishes: Wishes::of(options),
+            flags_id: crate::data_dir::founder_ids(config).map(|ids| crate::member::cluster_id(&ids)),
             key_file: options.archive.key_file.clone().filter(|path| path.is_file()),
             metrics,
             health: Arc::clone(&archiver.health),
@@ -171,7 +179,7 @@ async fn hold_log(host: &Running) {
     let (mut unstamped, mut count) = (None::<LogId>, 0);
     loop {
         let reserve = host.ctx.disk.clone();
-        let has_room = simulated::blocking(move || reserve.can_spare(0)).await.unwrap_or(false);
+        let has_room = simulated::blocking(move || reserve.log_has_room()).await.unwrap_or(false);
         if let Some(id) = host.feed.follow(host.ctx.mvcc.revision(), has_room).filter(|id| Some(*id) != unstamped) {
             count = if unstamped.replace(id).is_some_and(|last| last.term == id.term) { count + 1 } else { 1 };
             if count == UNSTAMPED_MAX {

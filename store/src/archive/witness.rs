@@ -21,12 +21,14 @@ pub(super) struct Witness {
     /// The highest since the last jump.
     last: Option<Reading>,
     ticked: Option<Instant>,
+    /// The clock was set after the last term's readings, however well the next ones fit.
+    pub(super) expects_step: bool,
 }
 
 impl Witness {
     /// Continues after a segment with this end and time, which was written in `term`.
     pub(super) fn after(next: u64, time: Time, term: u64) -> Witness {
-        Witness { last: Some(Reading { next, time, term, is_tick: true }), ticked: None }
+        Witness { last: Some(Reading { next, time, term, is_tick: true }), ticked: None, expects_step: false }
     }
 
     /// Takes the time of the entry at `index`.
@@ -52,10 +54,19 @@ impl Witness {
             _ if last.is_tick || new.is_tick || !is_same_term => Some(JUMP_MIN),
             ticked => ticked.map(|at| at.elapsed() + JUMP_MIN),
         };
-        if is_back || unseen.is_some_and(|limit| new.time.since(last.time) > limit) {
+        let is_expected = (!is_same_term || new.is_tick) && std::mem::take(&mut self.expects_step);
+        if is_back || is_expected || unseen.is_some_and(|limit| new.time.since(last.time) > limit) {
             let is_step =
                 is_same_term && self.ticked.is_some_and(|at| new.time.since(last.time) > at.elapsed() + JUMP_MIN);
-            return Some(Break { from: last.next.min(index), index, before: last.time, after: new.time, is_step });
+            return Some(Break {
+                from: last.next.min(index),
+                index,
+                before: last.time,
+                after: new.time,
+                is_step,
+                is_unproven: false,
+                set_by: 0,
+            });
         }
         if new.time < last.time {
             self.last = Some(Reading { next: new.next, ..last });
@@ -75,7 +86,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn jumps_are_found_and_slow_entries_and_idle_backlogs_are_none() {
         let jump = |from, index, before, after, is_step| {
-            Some(Break { from, index, before: at(before), after: at(after), is_step })
+            Some(Break { from, index, before: at(before), after: at(after), is_step, is_unproven: false, set_by: 0 })
         };
         let mut witness = Witness::after(5, at(100), 1);
         assert_eq!(witness.entry(5, 1, at(95)), None, "stamped before the segment, and applied after it");

@@ -37,11 +37,6 @@ impl Access {
         self.identity
     }
 
-    /// Whether auth is on in the state that this decides by.
-    pub(crate) fn is_enforced(&self) -> bool {
-        self.state.is_some()
-    }
-
     /// Requires any user.
     pub(crate) fn authenticated(&self) -> Result<(), Error> {
         if self.state.is_some() && self.identity.is_none() { Err(Error::UserEmpty) } else { Ok(()) }

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{Extensions, HeaderMap, HeaderValue};
 
+use super::Identity;
+use super::state::ROOT;
 use crate::net::Connection;
 use crate::net::tls::Certificate;
 
@@ -13,6 +15,8 @@ use crate::net::tls::Certificate;
 pub(crate) struct Credentials {
     token: Option<HeaderValue>,
     certificate: Option<Arc<Certificate>>,
+    /// In place of the others, once they have been verified.
+    user: Option<Identity>,
 }
 
 impl Credentials {
@@ -20,7 +24,24 @@ impl Credentials {
     pub(crate) fn of(headers: &HeaderMap, extensions: &Extensions) -> Credentials {
         let token = headers.get("token").or_else(|| headers.get(http::header::AUTHORIZATION)).cloned();
         let certificate = extensions.get::<Connection>().and_then(|connection| connection.certificate.as_ref());
-        Credentials { token, certificate: certificate.filter(|_| !headers.contains_key("grpcgateway-accept")).cloned() }
+        Credentials {
+            token,
+            certificate: certificate.filter(|_| !headers.contains_key("grpcgateway-accept")).cloned(),
+            user: None,
+        }
+    }
+
+    pub(crate) fn of_user(user: Identity) -> Credentials {
+        Credentials { user: Some(user), ..Credentials::default() }
+    }
+
+    /// For what the store does on its own. While auth is on, root exists and may do everything.
+    pub(crate) fn of_root() -> Credentials {
+        Credentials::of_user(Identity { name: Bytes::from_static(ROOT.as_bytes()), revision: u64::MAX })
+    }
+
+    pub(super) fn user(&self) -> Option<&Identity> {
+        self.user.as_ref()
     }
 
     pub(super) fn token(&self) -> Option<&[u8]> {

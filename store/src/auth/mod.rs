@@ -7,7 +7,7 @@
 //! ```
 //! Guarantees: the state in memory is never older than the data that a reader sees, because apply changes it before it
 //! commits; every member makes the same decision about a write; no password or usable token is in the log.
-//! Does not: know gRPC (`rpc::authorize` does), or end a watch whose permission is revoked, which etcd does not either.
+//! Does not: know gRPC (`rpc::authorize` does).
 
 mod access;
 mod change;
@@ -146,12 +146,33 @@ impl Auth {
         let current = |name| Identity { name, revision: state.revision };
         let identity = match (credentials.token(), &self.0.provider) {
             _ if !state.enabled => None,
+            _ if let Some(user) = credentials.user() => {
+                Some(state.has_same_user(user).then(|| current(user.name.clone())).ok_or(Error::PermissionDenied)?)
+            }
             (None, _) => credentials.common_name().filter(|_| self.0.common_name_is_user).map(current),
             (Some(_), Provider::Simple) => Some(current(token_user.ok_or(Error::InvalidToken)?)),
-            (Some(token), Provider::Jwt(keys)) => Some(keys.verify(token).ok_or(Error::InvalidToken)?),
+            (Some(token), Provider::Jwt(keys)) => {
+                Some(keys.verify(token).filter(|it| state.honours(it)).ok_or(Error::InvalidToken)?)
+            }
             (Some(_), Provider::None) => return Err(Error::InvalidToken),
         };
         Ok(Access::new(state, identity))
+    }
+
+    /// For a call that lasts: credentials that name their user, so that they outlive a token and not the user's rights.
+    pub(crate) fn resolve(&self, credentials: &Credentials) -> Credentials {
+        // A JWT that a change has outdated serves only for administration.
+        let is_current = |access: &Access| access.first_unreadable(&Bytes::new()).is_ok() || !access.is_limited();
+        self.access(credentials)
+            .ok()
+            .filter(is_current)
+            .and_then(Access::into_identity)
+            .map_or_else(|| credentials.clone(), Credentials::of_user)
+    }
+
+    /// Follows a jump of the store's revision.
+    pub(crate) fn jump(&self, to: i64, batch: &mut Batch) {
+        Arc::make_mut(&mut self.0.state.write().expect("no holder panics")).jump(to.unsigned_abs(), batch);
     }
 
     /// What the user in a log entry may do at this point of the log.
@@ -181,6 +202,10 @@ impl Auth {
     /// Verifies a password against this member's state.
     pub(crate) async fn authenticate(&self, name: &str, password: String) -> Result<Grant, Error> {
         let hash = self.state().password_hash(name.as_bytes())?;
+        // etcd gives that password to a user that is added with only a hash, and to one whose password is left out.
+        if password.is_empty() {
+            return Err(Error::AuthFailed);
+        }
         self.0.hasher.verify(password, hash.clone()).await?;
         let name = Bytes::copy_from_slice(name.as_bytes());
         let state = self.state();

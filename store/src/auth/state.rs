@@ -8,8 +8,8 @@ use bytes::Bytes;
 use fairlead_proto::served::authpb::{self, permission::Type};
 use prost::Message;
 
-use super::Error;
 use super::ranges::Ranges;
+use super::{Error, Identity};
 use crate::engine::{Batch, Direction, Family, Snapshot};
 
 /// The name of the user that enabling auth needs, and of the role that permits everything.
@@ -19,6 +19,8 @@ const ENABLED: &[u8] = b"auth/enabled";
 const REVISION: &[u8] = b"auth/revision";
 const USER: &[u8] = b"auth/user/";
 const ROLE: &[u8] = b"auth/role/";
+const SINCE: &[u8] = b"auth/since/";
+const FLOOR: &[u8] = b"auth/floor";
 
 /// Users and roles as of one point in the log.
 #[derive(Clone)]
@@ -27,6 +29,17 @@ pub(crate) struct State {
     pub(crate) revision: u64,
     users: BTreeMap<Bytes, Arc<User>>,
     roles: BTreeMap<Bytes, Arc<authpb::Role>>,
+    /// By user. One that was imported, or made by a release up to 0.6.0, has none.
+    since: BTreeMap<Bytes, Since>,
+    /// A token of a lower revision may be from a history that was lost.
+    floor: u64,
+}
+
+/// The first auth revisions with a user, and with its present password. No log entry's effect depends on them.
+#[derive(Clone, Copy, Default)]
+struct Since {
+    created: u64,
+    password: u64,
 }
 
 pub(super) struct User {
@@ -61,7 +74,14 @@ impl User {
 
 impl Default for State {
     fn default() -> State {
-        State { enabled: false, revision: 1, users: BTreeMap::new(), roles: BTreeMap::new() }
+        State {
+            enabled: false,
+            revision: 1,
+            users: BTreeMap::new(),
+            roles: BTreeMap::new(),
+            since: BTreeMap::new(),
+            floor: 0,
+        }
     }
 }
 
@@ -84,6 +104,12 @@ impl State {
             self.users.insert(Bytes::copy_from_slice(name), User::new(authpb::User::decode(value).ok()?));
         } else if let Some(name) = key.strip_prefix(ROLE) {
             self.roles.insert(Bytes::copy_from_slice(name), Arc::new(authpb::Role::decode(value).ok()?));
+        } else if let Some(name) = key.strip_prefix(SINCE) {
+            let (&[created, password], []) = value.as_chunks() else { return None };
+            let [created, password] = [created, password].map(u64::from_be_bytes);
+            self.since.insert(Bytes::copy_from_slice(name), Since { created, password });
+        } else if key == FLOOR {
+            self.floor = u64::from_be_bytes(value.try_into().ok()?);
         } else if key == REVISION {
             self.revision = u64::from_be_bytes(value.try_into().ok()?).max(1);
         } else if key == ENABLED {
@@ -94,6 +120,21 @@ impl State {
 
     pub(super) fn user(&self, name: &[u8]) -> Result<&User, Error> {
         self.users.get(name).map(Arc::as_ref).ok_or(Error::UserNotFound)
+    }
+
+    /// Whether the user of that name is the one that existed at the identity's revision.
+    pub(super) fn has_same_user(&self, identity: &Identity) -> bool {
+        self.users.contains_key(&identity.name) && self.since_of(&identity.name).created <= identity.revision
+    }
+
+    /// Whether a token of this identity comes from this history, and from its user's present password.
+    pub(super) fn honours(&self, token: &Identity) -> bool {
+        self.users.contains_key(&token.name)
+            && (self.floor.max(self.since_of(&token.name).password)..=self.revision).contains(&token.revision)
+    }
+
+    fn since_of(&self, name: &[u8]) -> Since {
+        self.since.get(name).copied().unwrap_or_default()
     }
 
     pub(crate) fn role(&self, name: &[u8]) -> Result<&authpb::Role, Error> {
@@ -151,7 +192,22 @@ impl State {
         batch.put(Family::Meta, REVISION, self.revision.to_be_bytes().to_vec());
     }
 
+    /// Ends all signed tokens, and keeps the revisions below `to` from being used again.
+    pub(super) fn jump(&mut self, to: u64, batch: &mut Batch) {
+        self.revision = self.revision.max(to.saturating_sub(1));
+        self.next_revision(batch);
+        self.floor = self.revision;
+        batch.put(Family::Meta, FLOOR, self.floor.to_be_bytes().to_vec());
+    }
+
+    /// Call before [`State::next_revision`].
     pub(super) fn put_user(&mut self, user: authpb::User, batch: &mut Batch) {
+        let (before, next) = (self.users.get(&user.name), self.revision + 1);
+        if before.is_none_or(|it| it.record.password != user.password) {
+            let created = if before.is_some() { self.since_of(&user.name).created } else { next };
+            batch.put(Family::Meta, [SINCE, &user.name].concat(), [created, next].map(u64::to_be_bytes).concat());
+            self.since.insert(user.name.clone(), Since { created, password: next });
+        }
         batch.put(Family::Meta, [USER, &user.name].concat(), user.encode_to_vec());
         self.users.insert(user.name.clone(), User::new(user));
     }
@@ -159,6 +215,8 @@ impl State {
     pub(super) fn delete_user(&mut self, name: &[u8], batch: &mut Batch) {
         batch.delete(Family::Meta, [USER, name].concat());
         self.users.remove(name);
+        batch.delete(Family::Meta, [SINCE, name].concat());
+        self.since.remove(name);
     }
 
     pub(super) fn put_role(&mut self, role: authpb::Role, batch: &mut Batch) {

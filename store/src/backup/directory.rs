@@ -42,6 +42,45 @@ impl Backup {
     }
 }
 
+/// The time and the revision in the name of a backup of `member`.
+fn parse(path: &Path, member: u64) -> Option<(u64, i64)> {
+    let name = path.file_name()?.to_str()?.strip_circumfix(&format!("fairlead-{member:x}-"), ".db")?;
+    let (time, revision) = name.split_once("-rev")?;
+    Some((time.parse().ok()?, revision.parse().ok()?))
+}
+
+fn alias_path(directory: &Path, founders: &[u64]) -> PathBuf {
+    directory.join(format!(".fairlead-{:x}", crate::member::cluster_id(founders)))
+}
+
+/// Notes that `member` runs with flags that would found a cluster of other ids, as after a restore with a new token. Blocks.
+pub(crate) fn note_alias(directory: &Path, founders: &[u64], member: u64) -> io::Result<()> {
+    if founders.contains(&member) {
+        return Ok(());
+    }
+    std::os::unix::fs::DirBuilderExt::mode(fs::DirBuilder::new().recursive(true), 0o700).create(directory)?;
+    crate::files::replace_file(&alias_path(directory, founders), format!("{member:x}\n").as_bytes())
+}
+
+/// The backup of one of `members` in `directory` that has the highest revision, by its name. Blocks.
+pub(crate) fn highest_revision(directory: &Path, members: &[u64]) -> io::Result<Option<(i64, PathBuf)>> {
+    let entries = match fs::read_dir(directory) {
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+            return Ok(None);
+        }
+        entries => entries?,
+    };
+    let alias = fs::read_to_string(alias_path(directory, members)).unwrap_or_default();
+    let members: Vec<u64> = members.iter().copied().chain(u64::from_str_radix(alias.trim(), 16)).collect();
+    let mut highest = None;
+    for entry in entries {
+        let path = entry?.path();
+        let revision = members.iter().find_map(|member| parse(&path, *member)).map(|(_, revision)| revision);
+        highest = highest.max(revision.map(|revision| (revision, path)));
+    }
+    Ok(highest)
+}
+
 impl Directory {
     /// Reads the ledger in `data_dir`.
     pub(crate) fn open(path: PathBuf, data_dir: PathBuf, member: u64, incarnation: u64) -> Directory {
@@ -120,18 +159,12 @@ impl Directory {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.path)? {
             let path = entry?.path();
-            let Some((time, revision)) = self.parse(&path) else { continue };
+            let Some((time, revision)) = parse(&path, self.member) else { continue };
             let metadata = path.symlink_metadata()?;
             found.extend(metadata.is_file().then_some(Backup { time, revision, bytes: metadata.len(), path }));
         }
         found.sort_by(|a, b| b.cmp(a));
         Ok(found)
-    }
-
-    fn parse(&self, path: &Path) -> Option<(u64, i64)> {
-        let name = path.file_name()?.to_str()?.strip_circumfix(&self.prefix(), ".db")?;
-        let (time, revision) = name.split_once("-rev")?;
-        Some((time.parse().ok()?, revision.parse().ok()?))
     }
 
     /// The newest backup of this data directory that is intact and not dated after `now`, as it would be if the clock was

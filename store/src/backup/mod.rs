@@ -1,6 +1,7 @@
 //! Backups: verifying and loading a file, and writing them on a schedule.
 
 pub(crate) mod directory;
+pub(crate) mod early;
 pub(crate) mod either_form;
 mod file;
 mod ledger;

@@ -29,6 +29,8 @@ pub(crate) const FORMAT_2_CLUSTER_VERSION: u32 = 3;
 pub(crate) const FORMAT_3: &[u8] = b"fairlead state 3";
 /// The cluster version from which a state has [`FORMAT_3`].
 pub(crate) const FORMAT_3_CLUSTER_VERSION: u32 = 5;
+/// From this cluster version on, a compaction may run in stages.
+pub(crate) const STAGES_CLUSTER_VERSION: u32 = 10;
 /// The format of a state from cluster version 9 on, and of a restored one: the rows of [`FORMAT_3`], in tables that may use zstd.
 pub(crate) const FORMAT_4: &[u8] = b"fairlead state 4";
 /// The cluster version from which a state has [`FORMAT_4`].
@@ -51,6 +53,10 @@ pub const META_COMPACTION: &[u8] = b"compaction";
 pub(crate) const META_COMPACTED_HASH: &[u8] = b"compacted_hash";
 /// Meta: the compact revision that the last revision bump or import set, i64. Any of its events may be missing.
 pub(crate) const META_BUMPED: &[u8] = b"bumped";
+/// Meta: the ranges of revisions that were skipped, a record of `mvcc::jumps`.
+pub(crate) const META_JUMPS: &[u8] = b"jumps";
+/// Meta: an imported compact revision whose deletes etcd may have dropped, i64.
+pub(crate) const META_PARTIAL: &[u8] = b"partial";
 /// Meta: the applied log id, a record of `apply`.
 pub const META_APPLIED: &[u8] = b"applied";
 /// Meta: the raft membership, a record of `apply`.

@@ -46,7 +46,7 @@ fn put() -> Proposal {
 }
 
 fn change(generation: u64) -> Proposal {
-    Proposal::Fence(Fence { generation, nonce: 7, index: 0 })
+    Proposal::Fence(Fence { generation, nonce: 7, ..Fence::default() })
 }
 
 #[test]
@@ -72,6 +72,17 @@ fn nothing_behind_the_fence_is_applied_even_in_the_same_entry() {
     assert!(answers[..2].iter().all(|answer| matches!(answer, Answer::Command(Ok(_)))), "{answers:?}");
     assert!(answers.len() == entry.len() && answers[3..].iter().all(|answer| *answer == Answer::Fenced), "{answers:?}");
     assert!(Member::on(member.engine).is_fenced(), "after a restart");
+}
+
+#[test]
+fn a_jump_behind_the_fence_takes_effect_with_the_cancellation() {
+    let revision = |member: &Member| offline_applier(&member.engine).unwrap().0.revision();
+    let mut member = Member::on(Arc::new(MemEngine::new()));
+    member.apply(&[put(), change(1), Proposal::Jump(crate::jump::Jump { known: 2, to: 500 }), change(1)]);
+    assert_eq!(revision(&member), 2);
+    let mut member = Member { index: 1, ..Member::on(member.engine) };
+    member.apply(&[change(2), put(), change(3), change(4)]);
+    assert_eq!(revision(&member), 501);
 }
 
 #[test]

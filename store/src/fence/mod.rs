@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::engine::{self, Family, Snapshot};
+use crate::jump::Jump;
 
 pub use settings::{EtcdSettings, RELEASES_PARAMETER, SettingsSource};
 
@@ -82,9 +83,17 @@ pub(crate) struct Fence {
     /// The index of the entry that made the change; 0 in a proposal.
     #[prost(uint64, tag = "3")]
     pub(crate) index: u64,
+    /// A jump of the revision that takes effect when the fence is cancelled, since etcd's directory cannot have it.
+    #[prost(message, optional, tag = "4")]
+    pub(crate) jump: Option<Jump>,
 }
 
 impl Fence {
+    pub(crate) fn deferring(self, jump: Jump) -> Fence {
+        let earlier = self.jump.unwrap_or(jump);
+        Fence { jump: Some(Jump { known: jump.known.max(earlier.known), to: jump.to.max(earlier.to) }), ..self }
+    }
+
     pub(crate) fn load(state: &dyn Snapshot) -> Result<Fence, engine::Error> {
         let record = Fence::decode(state.get(Family::Meta, KEY)?.unwrap_or_default());
         record.map_err(|error| engine::Error::Io {

@@ -47,8 +47,8 @@ impl ClientRouters {
         }
         let not_found = async || (StatusCode::NOT_FOUND, "404 page not found\n");
         ClientRouters {
-            both: cors::apply(routes.merge(added.clone()), &settings.cors),
-            http: cors::apply(super::router(ctx).merge(added).fallback(not_found), &settings.cors),
+            both: cors::apply(routes.merge(added.clone()), ctx),
+            http: cors::apply(super::router(ctx).merge(added).fallback(not_found), ctx),
         }
     }
 }

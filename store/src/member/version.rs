@@ -25,5 +25,8 @@ pub(crate) const ARCHIVE_RECORD: u32 = 8;
 pub(crate) const ETCD_GRANT: u32 = 8;
 /// From this version on, a member applies the fence.
 pub(crate) const FENCE: u32 = 8;
+/// From this version on, a member applies jumps of the revision, and accepts their gaps in a history.
+pub(crate) const JUMPS: u32 = 10;
+
 /// The version of this binary. From 5 on, a member reads states of format 3, and from 9 on of format 4.
-pub(crate) const CURRENT: u32 = 9;
+pub(crate) const CURRENT: u32 = 10;

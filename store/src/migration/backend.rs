@@ -10,6 +10,7 @@ use fairlead_etcdfile::bolt::{self, Bucket, Database, Records};
 
 use super::progress::Meter;
 use super::{Error, buckets};
+use crate::mvcc::Jumps;
 
 /// The newest storage version, as (major, minor), whose buckets are known.
 const STORAGE_VERSION_MAX: (u32, u32) = (3, 8);
@@ -31,6 +32,8 @@ pub(super) struct Backend {
     pub(super) compact_revision: i64,
     /// Whether that compaction has yet to remove rows.
     pub(super) is_compacting: bool,
+    /// Empty unless it is a backup of ours that etcd has not continued.
+    pub(super) jumps: Jumps,
     pub(super) check: Option<Check>,
     /// If set, a load leaves out the versions after this revision.
     pub(super) until: Option<i64>,
@@ -68,6 +71,7 @@ impl Backend {
             term: 0,
             compact_revision: -1,
             is_compacting: false,
+            jumps: Jumps::default(),
             check: None,
             until: None,
             storage_version: None,
@@ -148,6 +152,17 @@ impl Backend {
         Ok(())
     }
 
+    fn jumps_at(&mut self, consistent_index: u64) -> Result<Jumps, Error> {
+        let mut jumps = Jumps::default();
+        self.scan(buckets::SKIPPED, |key, value| {
+            if key[..] == consistent_index.to_be_bytes() {
+                jumps = Jumps::decode(&value).ok_or_else(|| Error::malformed(buckets::SKIPPED, &key))?;
+            }
+            Ok(())
+        })?;
+        Ok(jumps)
+    }
+
     fn read_meta(&mut self) -> Result<(), Error> {
         let (mut index, mut term, mut finished, mut scheduled, mut version) = (0, 0, -1, -1, None);
         self.scan(buckets::META, |key, value| {
@@ -166,6 +181,15 @@ impl Backend {
         })?;
         if index > u64::MAX / 2 {
             return Err(Error::malformed(buckets::META, buckets::CONSISTENT_INDEX));
+        }
+        let jumps = self.jumps_at(index)?;
+        // That compaction is scheduled only for etcd, which has not begun it.
+        if scheduled > finished && jumps.last_end() == Some(scheduled) {
+            (self.jumps, scheduled) = (jumps, finished);
+        }
+        // etcd 3.4 keeps the records that it does not know, so the term in a backup of ours that it has continued is stale.
+        if version.as_deref() == Some("3.5.0") && self.cluster_version()?.starts_with(b"3.4.") {
+            term = 0;
         }
         (self.consistent_index, self.term, self.compact_revision) = (index, term, finished.max(scheduled));
         (self.is_compacting, self.storage_version) = (scheduled > finished, version);

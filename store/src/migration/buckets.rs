@@ -19,6 +19,10 @@ pub(super) const META: &str = "meta";
 pub(super) const BATCHES: &str = "fairlead_batches";
 /// Our own, which etcd ignores: the record of the fence.
 pub(super) const FENCE: &str = "fairlead_fence";
+/// Our own, which etcd ignores: the jumps of the revision, under the consistent index at which the file was written.
+pub(super) const SKIPPED: &str = "fairlead_skipped";
+/// Our own, which etcd ignores: a compact revision that may lack deletes.
+pub(super) const PARTIAL: &str = "fairlead_partial";
 /// Our own, which etcd ignores: the table of request IDs, without the responses.
 pub(super) const REQUESTS: &str = "fairlead_requests";
 /// Our own, which etcd ignores: the name of the archive's timeline.

@@ -28,10 +28,12 @@ use super::{Error, with_causes};
 use crate::config::Config;
 use crate::data_dir::{Identity, identity, is_ours, is_present};
 use crate::engine::{Batch, Engine, Family};
+use crate::jump::Mark;
 use crate::log::{self, Log, LogId, RealDisk};
 use crate::meta;
 use crate::raft::{self, OpenEngine, seed};
-use crate::{member, simulated};
+use crate::time::Time;
+use crate::{member, mvcc, simulated};
 
 /// Bytes of entries that are appended to the log at once.
 const APPEND_BYTES_MAX: usize = 4 << 20;
@@ -182,13 +184,18 @@ fn complete(converted: Converted, layout: &Layout, config: &Config) -> Result<()
     let last_index = runtime.block_on(write_log(&source, &mut converter, &layout.staged_log(), config))?;
     // A publication has no entry of ours, so it takes effect now. Every member publishes again at its start.
     converter.roster.members.into_values().for_each(|member| roster.publish(member));
-    if converter.roster.has_v2_keys {
-        tracing::warn!(target: "migration", "etcd has keys of the v2 API; they are not imported");
+    if !config.drops_v2_keys {
+        converter.roster.v2_keys.require_none(Time::now())?;
     }
 
     write_cluster(&source, roster, &*engine)?;
     engine.flush()?;
 
+    // Only `etcdutl snapshot restore` leaves a Raft snapshot in the first term, before any election.
+    if source.wal.hard_state.term <= 1 && source.wal.snapshots.iter().any(|at| at.term == 1 && at.index > 0) {
+        let revision = mvcc::revision_of(&*engine.snapshot())?;
+        Mark { known: Some(revision) }.write(&layout.staged)?;
+    }
     let (name, token) = (config.name.clone(), config.initial_cluster_token.clone());
     let identity =
         Identity { format: 1, cluster: owner.cluster, member: owner.member, incarnation: rand::random(), name, token };

@@ -234,7 +234,7 @@ impl Converter {
             if path == "/0/version" {
                 self.cluster_version = String::from_utf8_lossy(&v2.value).into_owned();
             }
-            self.roster.has_v2_keys |= path.starts_with("/1/") && matches!(&v2.method[..], b"PUT" | b"POST");
+            self.roster.v2_keys.apply(entry.index, entry.data.clone()).map_err(invalid(entry))?;
             return Ok(None);
         }
         let is_unknown = |field| !OTHER_FIELDS.contains(&field) && !AUTH_FIELDS.contains(&field);

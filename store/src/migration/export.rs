@@ -5,6 +5,7 @@
 mod directory;
 mod stream;
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufWriter, Seek, Write};
 use std::ops::ControlFlow;
@@ -17,12 +18,12 @@ use prost::Message;
 pub(crate) use self::directory::{EtcdCluster, export_snap_dir};
 pub(crate) use self::stream::StreamedExport;
 use super::buckets::{self, ours};
-use super::timeline;
+use super::timeline::Origin;
 use crate::alarm::Alarms;
 use crate::apply::{batches, requests};
 use crate::engine::{Direction, Family, Snapshot, schema};
 use crate::member::Members;
-use crate::mvcc::{self, Revision};
+use crate::mvcc::{self, Jumps, Revision};
 use crate::raft::seed;
 use crate::{disk, fence, lease, meta};
 
@@ -34,6 +35,8 @@ const BUFFER_BYTES: usize = 1 << 20;
 trait Output: Write + Seek {}
 
 impl<T: Write + Seek> Output for T {}
+
+type Records = Vec<(Vec<u8>, Vec<u8>)>;
 
 type Bucket<'a, 'f> = BucketWriter<'a, BufWriter<&'f mut dyn Output>>;
 
@@ -92,29 +95,26 @@ fn write_database(
         database.bucket(name.as_bytes(), |out| scan_prefix(state, prefix, |name, value| out.put(name, value)))?;
     }
     database.bucket(buckets::CLUSTER.as_bytes(), |_| Ok(()))?;
-    for (name, table, bytes_max) in REPLAY_TABLES.into_iter().filter(|_| is_backup) {
-        let records = replay_records(state, table, bytes_max)?;
-        if !records.is_empty() {
+    let jumps = Jumps::load(|key| state.get(Family::Meta, key)).map_err(io::Error::other)?;
+    if is_backup {
+        for (name, records) in own_buckets(state, &jumps, at.index)?.into_iter().filter(|(_, it)| !it.is_empty()) {
             database.bucket(name.as_bytes(), |out| write_sorted(records, out))?;
         }
     }
-    let record = state.get(Family::Meta, meta::ARCHIVE).map_err(io::Error::other)?.filter(|_| is_backup);
-    if let Some(name) = record.and_then(|it| timeline::timeline_of_record(&it)) {
-        database.bucket(buckets::TIMELINE.as_bytes(), |out| out.put(timeline::NAME, name.as_bytes()))?;
-    }
-    database
-        .bucket(buckets::KEY.as_bytes(), |out| write_versions(state, purpose, out).map(|found| compacted = found))?;
+    database.bucket(buckets::KEY.as_bytes(), |out| {
+        write_versions(state, &jumps, purpose, out).map(|found| compacted = found)
+    })?;
     database.bucket(buckets::LEASE.as_bytes(), |out| write_leases(state, out))?;
     database.bucket(buckets::MEMBERS.as_bytes(), |out| {
         let record = |member: &buckets::Member| Ok((format!("{:x}", member.id).into(), serde_json::to_vec(member)?));
         write_sorted(members.iter().map(record).collect::<io::Result<_>>()?, out)
     })?;
     database.bucket(buckets::MEMBERS_REMOVED.as_bytes(), |out| write_removed(state, out))?;
-    database.bucket(buckets::META.as_bytes(), |out| write_meta(members, at, compacted, out))?;
+    database.bucket(buckets::META.as_bytes(), |out| write_meta(members, at, compacted, &jumps, out))?;
     database.finish().map(drop)
 }
 
-fn write_sorted(mut records: Vec<(Vec<u8>, Vec<u8>)>, out: &mut Bucket<'_, '_>) -> io::Result<()> {
+fn write_sorted(mut records: Records, out: &mut Bucket<'_, '_>) -> io::Result<()> {
     records.sort();
     records.iter().try_for_each(|(key, value)| out.put(key, value))
 }
@@ -139,7 +139,7 @@ fn flow(result: &io::Result<()>) -> ControlFlow<()> {
 }
 
 /// A salvage needs these to replay the log on top of the backup.
-fn replay_records(state: &dyn Snapshot, table: &[u8], bytes_max: usize) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
+fn replay_records(state: &dyn Snapshot, table: &[u8], bytes_max: usize) -> io::Result<Records> {
     let mut records = Vec::new();
     scan_prefix(state, table, |key, value| {
         records.push((key.to_vec(), value[..value.len().min(bytes_max)].to_vec()));
@@ -163,8 +163,24 @@ fn write_auth(state: &dyn Snapshot, out: &mut Bucket<'_, '_>) -> io::Result<()> 
     Ok(())
 }
 
+/// The buckets that etcd ignores, in the order of their names.
+fn own_buckets(state: &dyn Snapshot, jumps: &Jumps, index: u64) -> io::Result<BTreeMap<&'static str, Records>> {
+    let partial = state.get(Family::Meta, schema::META_PARTIAL).map_err(io::Error::other)?;
+    let skipped = jumps.last_end().map(|_| (index.to_be_bytes().to_vec(), jumps.encode()));
+    let origin = Origin::of_state(state).map_err(io::Error::other)?;
+    let mut own = BTreeMap::from([
+        (buckets::PARTIAL, partial.map(|revision| (revision.to_vec(), Vec::new())).into_iter().collect()),
+        (buckets::SKIPPED, skipped.into_iter().collect()),
+        (buckets::TIMELINE, origin.records()),
+    ]);
+    for (name, table, bytes_max) in REPLAY_TABLES {
+        own.insert(name, replay_records(state, table, bytes_max)?);
+    }
+    Ok(own)
+}
+
 /// Returns the compact revision.
-fn write_versions(state: &dyn Snapshot, purpose: Purpose, out: &mut Bucket<'_, '_>) -> io::Result<i64> {
+fn write_versions(state: &dyn Snapshot, jumps: &Jumps, purpose: Purpose, out: &mut Bucket<'_, '_>) -> io::Result<i64> {
     let (mut result, mut last, mut has_empty_key) = (Ok(()), 1, false);
     let export = if purpose == Purpose::BackupLayout { mvcc::export_lengths } else { mvcc::export };
     let exported = export(state, &mut |version| {
@@ -177,7 +193,8 @@ fn write_versions(state: &dyn Snapshot, purpose: Purpose, out: &mut Bucket<'_, '
     result?;
     // etcdutl takes the revision from the last record, both to report and to bump it, and after a bump no version has that
     // revision. A tombstone of the empty key states it, and is neither served nor hashed.
-    if last < exported.revision && !has_empty_key {
+    let is_jump = jumps.last_end() > Some(exported.compact_revision);
+    if last < exported.revision && (is_jump || !has_empty_key) {
         out.put(&buckets::revision_key(Revision { main: exported.revision, sub: 0 }, true), &[])?;
     }
     Ok(exported.compact_revision)
@@ -217,16 +234,19 @@ fn write_meta(
     members: &[buckets::Member],
     Position { index, term }: Position,
     compacted: i64,
+    jumps: &Jumps,
     out: &mut Bucket<'_, '_>,
 ) -> io::Result<()> {
     let ids = |learners| members.iter().filter(|it| it.is_learner == learners).map(|it| it.id).collect::<Vec<_>>();
     let conf_state = serde_json::json!({ "voters": ids(false), "learners": ids(true), "auto_leave": false });
     out.put(buckets::CONF_STATE, conf_state.to_string().as_bytes())?;
     out.put(buckets::CONSISTENT_INDEX, &index.to_be_bytes())?;
-    if compacted >= 0 {
-        let revision = buckets::revision_key(Revision { main: compacted, sub: 0 }, false);
-        out.put(buckets::FINISHED_COMPACTION, &revision)?;
-        out.put(buckets::SCHEDULED_COMPACTION, &revision)?;
+    // etcd knows no jumps, and would serve the skipped revisions. It finishes a scheduled compaction at its start.
+    let scheduled = compacted.max(jumps.last_end().unwrap_or(compacted));
+    for (name, main) in [(buckets::FINISHED_COMPACTION, compacted), (buckets::SCHEDULED_COMPACTION, scheduled)] {
+        if main >= 0 {
+            out.put(name, &buckets::revision_key(Revision { main, sub: 0 }, false))?;
+        }
     }
     out.put(buckets::STORAGE_VERSION, STORAGE_VERSION)?;
     out.put(buckets::TERM, &term.to_be_bytes())

@@ -16,7 +16,7 @@ use super::backend::Backend;
 use super::progress::Meter;
 use super::{Error, Progress, buckets};
 use crate::engine::Family;
-use crate::mvcc::Revision;
+use crate::mvcc::{Jumps, Revision};
 use crate::snapshot_file::{AppliedId, FamilyCount, Header, Summary};
 
 /// Live keys are counted in one pass for each this many versions.
@@ -59,7 +59,7 @@ pub(crate) fn inspect(path: &Path, digest: Digest, progress: Option<Progress>) -
     let mut backend = Backend::open(path)?;
     let (file_bytes, sha256) = check_digest(path, digest, progress)?;
     let mut meter = Meter::new(progress, "verifying the contents", backend.size());
-    let mut history = History { compacted: backend.compact_revision, last: None };
+    let mut history = History { compacted: backend.compact_revision, jumps: backend.jumps.clone(), last: None };
     let (mut hash, mut records, mut families) = (0, 0, Vec::new());
     for bucket in backend.buckets.clone() {
         hash = crc32c::crc32c_append(hash, &bucket.name);
@@ -98,17 +98,23 @@ fn check_digest(path: &Path, digest: Digest, progress: Option<Progress>) -> Resu
 
 struct History {
     compacted: i64,
+    jumps: Jumps,
     last: Option<Revision>,
 }
 
 impl History {
     fn revision(&self) -> i64 {
-        self.last.map_or(1, |last| last.main).max(self.compacted).max(1)
+        self.jumps.next_change(self.last.map_or(1, |last| last.main).max(self.compacted).max(1)) - 1
     }
 
     fn check(&mut self, key: &[u8], value: Bytes) -> Result<(), Error> {
         let malformed = || Error::malformed(buckets::KEY, key);
         let (at, tombstone) = buckets::parse_revision_key(key).ok_or_else(malformed)?;
+        if value.is_empty() && self.jumps.last_end() == Some(at.main) && at.main == self.revision() {
+            // This record only states the revision.
+            self.last = Some(at);
+            return Ok(());
+        }
         let is_compacted = at.main <= self.compacted;
         let continues = self.last == Some(Revision { sub: at.sub - 1, ..at });
         if !is_compacted && !continues && (at.main - 1, at.sub) != (self.revision(), 0) {
@@ -142,7 +148,11 @@ pub(crate) fn scan_changes(
     backend.scan(buckets::KEY, |row, value| {
         let parsed = buckets::parse_revision_key(&row).zip(KeyValue::decode(value).ok());
         let ((at, tombstone), version) = parsed.ok_or_else(|| Error::malformed(buckets::KEY, &row))?;
-        if at.main > compacted { Ok(visit(at.main, version.key, tombstone)?) } else { Ok(()) }
+        if at.main > compacted && !version.key.is_empty() {
+            Ok(visit(at.main, version.key, tombstone)?)
+        } else {
+            Ok(())
+        }
     })
 }
 

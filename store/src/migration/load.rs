@@ -11,6 +11,7 @@ use prost::Message;
 use super::backend::Backend;
 use super::buckets::{self, ours};
 use super::progress::Meter;
+use super::timeline::Origin;
 use super::{Error, Progress};
 use crate::engine::{Batch, Direction, Engine, Family, schema};
 use crate::member::version;
@@ -46,6 +47,11 @@ pub(crate) fn load_until(
 ) -> Result<(), Error> {
     let (mut backend, mut batch) = (Backend::open(path)?, Batch::default());
     backend.until = until;
+    if let Some(revision) = until.filter(|until| backend.jumps.skips(*until)) {
+        return Err(Error::Invalid(format!(
+            "the store never had revision {revision}, which it skipped after a restore"
+        )));
+    }
     load(&mut backend, engine, Checkpoints::Kept, progress)?;
     batch.put(
         Family::Meta,
@@ -100,7 +106,7 @@ pub(super) fn load(
 }
 
 fn load_with(
-    mut importer: Importer<'_>,
+    importer: Importer<'_>,
     backend: &mut Backend,
     engine: &dyn Engine,
     checkpoints: Checkpoints,
@@ -112,21 +118,37 @@ fn load_with(
     out.write()?;
     let (compacted, mut meter) = (backend.compact_revision, Meter::new(progress, "loading the keys", backend.size()));
     let until = backend.until;
+    let jumps = backend.jumps.until(until.unwrap_or(i64::MAX));
+    let mut importer = importer.with_jumps(jumps.clone());
+    // Before 3.6, which names its storage version, only some releases keep the deletes of the compact revision.
+    let mut is_partial = compacted > 0 && backend.storage_version.is_none();
     backend.scan_metered(buckets::KEY, &mut meter, &mut |key, record| {
         let parsed = buckets::parse_revision_key(&key);
         let (revision, tombstone) = parsed.ok_or_else(|| Error::malformed(buckets::KEY, &key))?;
+        is_partial &= !(tombstone && revision.main == compacted);
         if until.is_some_and(|until| revision.main > until) {
             return Ok(());
         }
         // See `export`: this record only states the revision.
-        if tombstone && record.is_empty() && revision.main <= compacted {
+        if tombstone && record.is_empty() && (revision.main <= compacted || jumps.last_end() == Some(revision.main)) {
             return Ok(());
         }
         Ok(importer.push(StoredVersion { revision, tombstone, record: &record })?)
     })?;
     importer.finish()?;
+    backend.scan(buckets::PARTIAL, |key, _| {
+        is_partial |= key[..] == compacted.to_be_bytes();
+        Ok(())
+    })?;
+    if is_partial {
+        out.put(Family::Meta, crate::engine::schema::META_PARTIAL, compacted.to_be_bytes().to_vec())?;
+    }
     load_leases(backend, &mut out, checkpoints)?;
     load_auth(backend, &mut out)?;
+    let origin = Origin::of_database(backend)?;
+    if origin != Origin::default() {
+        origin.save(&mut out.batch);
+    }
     out.write()?;
     grant_missing_leases(&mut out, if until.is_some() { ENDED_LEASE_TTL } else { lease::TTL_MAX })?;
     out.write()

@@ -26,6 +26,7 @@ mod roster;
 mod source;
 pub(crate) mod staged;
 mod timeline;
+mod v2_keys;
 
 #[cfg(test)]
 mod doubts_test;
@@ -47,7 +48,7 @@ pub(crate) use load::{ENDED_LEASE_TTL, load_for_replay, load_snapshot, load_unti
 pub use offline::{defragment, hash_kv};
 pub use progress::Progress;
 pub use replica::{KeyVersion, RaftSnapshot, Replica, ReplicaError};
-pub(crate) use timeline::{is_timeline, name_timeline, timeline_in, timeline_of_record};
+pub(crate) use timeline::{Origin, is_timeline, timeline_in, timeline_of_record};
 
 pub(crate) use crate::files::with_causes;
 use crate::{engine, mvcc};

@@ -200,9 +200,7 @@ impl Replica {
             let v2_store = snapshot.map(|it| it.v2_store).filter(|json| !json.is_empty());
             converter.roster = match v2_store.map(Roster::from_v2_store).transpose()? {
                 Some(roster) if !backend.is_from_3_6_on() => roster,
-                v2 => {
-                    Roster { has_v2_keys: v2.is_some_and(|it| it.has_v2_keys), ..Roster::from_backend(&mut backend)? }
-                }
+                v2 => Roster { v2_keys: v2.unwrap_or_default().v2_keys, ..Roster::from_backend(&mut backend)? },
             }
             .with_learners(snapshot.map_or(&[], |it| it.learners));
             Ok((backend, converter, at))
@@ -459,10 +457,14 @@ impl Replica {
         Ok(Alarms::load(&*self.engine.snapshot()).map_err(storage)?.list())
     }
 
-    /// Whether the snapshot had keys of the v2 API, or an entry has written one. They are not converted.
+    /// Whether etcd has keys of the v2 API. They are not converted.
     #[must_use]
     pub fn has_v2_keys(&self) -> bool {
-        self.converter.roster.has_v2_keys
+        self.v2_keys().any(crate::time::Time::now())
+    }
+
+    pub(super) fn v2_keys(&self) -> &super::v2_keys::V2Keys {
+        &self.converter.roster.v2_keys
     }
 
     /// Its size on disk.

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::Error;
 use super::backend::Backend;
 use super::buckets::{self, Member};
+use super::v2_keys::{self, V2Keys};
 use crate::raft::seed;
 
 const ADD_VOTER: i32 = 0;
@@ -22,8 +23,8 @@ const ADD_LEARNER: i32 = 3;
 pub(super) struct Roster {
     pub(super) members: BTreeMap<u64, Member>,
     pub(super) removed: BTreeSet<u64>,
-    /// Whether clients have used the v2 API, whose keys are not imported.
-    pub(super) has_v2_keys: bool,
+    /// A state that was converted ahead without this is converted again.
+    pub(super) v2_keys: V2Keys,
 }
 
 #[derive(Deserialize)]
@@ -45,7 +46,7 @@ struct V2Top {
     #[serde(rename = "0")]
     cluster: Option<V2Node<V2Cluster>>,
     #[serde(rename = "1")]
-    keys: Option<V2Directory<IgnoredAny>>,
+    keys: Option<v2_keys::Node>,
 }
 
 #[derive(Default, Deserialize)]
@@ -113,9 +114,9 @@ impl Roster {
 
     pub(super) fn from_v2_store(json: &[u8]) -> Result<Roster, Error> {
         let Some(top) = parse_json::<V2Store>(json)?.root.children else { return Ok(Roster::default()) };
-        let has_v2_keys = top.keys.and_then(|keys| keys.children).is_some_and(|keys| !keys.is_empty());
+        let v2_keys = top.keys.as_ref().map(V2Keys::of).unwrap_or_default();
         let cluster = top.cluster.and_then(|cluster| cluster.children).unwrap_or_default();
-        let mut roster = Roster { has_v2_keys, ..Roster::default() };
+        let mut roster = Roster { v2_keys, ..Roster::default() };
         for (id, records) in cluster.members.children.unwrap_or_default() {
             let (id, records) = (parse_id(id.as_bytes())?, records.children.unwrap_or_default());
             let record = |name: &str| parse_json::<Member>(records.get(name).map_or("{}", |it| &it.value).as_bytes());
@@ -203,7 +204,8 @@ mod tests {
             "1":{"Children":{"coreos.com":{}}}}}}"#;
         let member =
             Member { id: 10, peer_urls: vec!["p".into()], is_learner: true, name: "n".into(), client_urls: vec![] };
-        let expected = Roster { members: [(10, member)].into(), removed: [255].into(), has_v2_keys: true };
-        assert_eq!(Roster::from_v2_store(store.as_bytes()).unwrap(), expected);
+        let found = Roster::from_v2_store(store.as_bytes()).unwrap();
+        assert!(found.v2_keys.any(crate::time::Time::now()));
+        assert_eq!((found.members, found.removed), ([(10, member)].into(), [255].into()));
     }
 }

@@ -1,39 +1,87 @@
-//! The archive's timeline that a backup belongs to. A cluster that is restored from the file finds its keys by that.
+//! What a backup says about its cluster's archive. A cluster that is restored from the file goes on encrypting by that.
 
 use std::path::Path;
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::backend::Backend;
-use super::{buckets, is_database};
-use crate::engine::{self, Batch, Engine, Family};
+use super::{Error, buckets, is_database};
+use crate::engine::{self, Batch, Family, Snapshot};
 use crate::{meta, snapshot_file};
 
 const NAME_BYTES_MAX: usize = 64;
 
-/// The one key of the bucket.
-pub(super) const NAME: &[u8] = b"name";
+/// The keys of the bucket.
+const NAME: &[u8] = b"name";
+const RECIPIENTS: &[u8] = b"recipients";
 
 /// A name from a file becomes a path at the destination.
 pub(crate) fn is_timeline(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-')
 }
 
-/// `record` is the value of [`meta::ARCHIVE`].
-pub(crate) fn timeline_of_record(record: &[u8]) -> Option<String> {
-    #[derive(Deserialize)]
-    struct Named {
-        timeline: String,
-    }
-    let named: Named = serde_json::from_slice(record.get(size_of::<u64>()..)?).ok()?;
-    Some(named.timeline).filter(|name| is_timeline(name))
+/// The part of the archive's record that outlives a restore.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Origin {
+    pub(crate) timeline: Option<String>,
+    /// Public keys.
+    pub(crate) recipients: Vec<String>,
 }
 
-/// Makes the exports of a scratch state name `timeline`.
-pub(crate) fn name_timeline(scratch: &dyn Engine, timeline: &str) -> Result<(), engine::Error> {
-    let (mut batch, json) = (Batch::default(), serde_json::json!({ "timeline": timeline }).to_string());
-    batch.put(Family::Meta, meta::ARCHIVE, [&0_u64.to_be_bytes(), json.as_bytes()].concat());
-    scratch.write(batch)
+impl Origin {
+    /// `record` is the value of [`meta::ARCHIVE`].
+    pub(crate) fn of_record(record: &[u8]) -> Option<Origin> {
+        let origin: Origin = serde_json::from_slice(record.get(size_of::<u64>()..)?).ok()?;
+        Some(Origin { timeline: origin.timeline.filter(|name| is_timeline(name)), ..origin })
+    }
+
+    /// By the archive's record. Until there is one, by what a restore has left.
+    pub(crate) fn of_state(state: &dyn Snapshot) -> Result<Origin, engine::Error> {
+        if let Some(origin) = state.get(Family::Meta, meta::ARCHIVE)?.and_then(|record| Origin::of_record(&record)) {
+            return Ok(origin);
+        }
+        let kept = state.get(Family::Meta, meta::ARCHIVE_ORIGIN)?;
+        Ok(kept.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default())
+    }
+
+    /// Puts it in place of the archive's record.
+    pub(crate) fn save(&self, batch: &mut Batch) {
+        batch.delete(Family::Meta, meta::ARCHIVE);
+        batch.delete(Family::Meta, meta::ARCHIVE_ORIGIN);
+        if *self != Origin::default() {
+            batch.put(Family::Meta, meta::ARCHIVE_ORIGIN, serde_json::to_vec(self).expect("strings are JSON"));
+        }
+    }
+
+    /// The records of the bucket.
+    pub(super) fn records(&self) -> Vec<(Vec<u8>, Vec<u8>)> {
+        let values = [(NAME, self.timeline.clone().unwrap_or_default()), (RECIPIENTS, self.recipients.join("\n"))];
+        values
+            .into_iter()
+            .filter(|(_, value)| !value.is_empty())
+            .map(|(key, value)| (key.into(), value.into()))
+            .collect()
+    }
+
+    pub(super) fn of_database(backend: &mut Backend) -> Result<Origin, Error> {
+        let mut origin = Origin::default();
+        backend.scan(buckets::TIMELINE, |key, value| {
+            let text = String::from_utf8_lossy(&value);
+            match &key[..] {
+                NAME => origin.timeline = is_timeline(&text).then(|| text.into_owned()),
+                RECIPIENTS => origin.recipients = text.lines().map(str::to_owned).collect(),
+                _ => {}
+            }
+            Ok(())
+        })?;
+        Ok(origin)
+    }
+}
+
+/// `record` is the value of [`meta::ARCHIVE`].
+pub(crate) fn timeline_of_record(record: &[u8]) -> Option<String> {
+    Origin::of_record(record)?.timeline
 }
 
 /// `None` also if the file cannot be read, which whatever loads it reports.
@@ -42,14 +90,7 @@ pub(crate) fn timeline_in(backup: &Path) -> Option<String> {
         // A pipe could not be read again.
         return backup.is_file().then(|| timeline_in_snapshot_file(backup))?;
     }
-    let (mut backend, mut found) = (Backend::open(backup).ok()?, None);
-    let scanned = backend.scan(buckets::TIMELINE, |key, value| {
-        if key == NAME {
-            found = str::from_utf8(&value).ok().filter(|name| is_timeline(name)).map(str::to_owned);
-        }
-        Ok(())
-    });
-    scanned.ok().and(found)
+    Origin::of_database(&mut Backend::open(backup).ok()?).ok()?.timeline
 }
 
 /// Reads the whole file, because `Family::Meta` comes last.
@@ -70,13 +111,16 @@ fn timeline_in_snapshot_file(backup: &Path) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::engine::Engine as _;
     use crate::engine::mem::MemEngine;
     use crate::snapshot_file::Header;
 
     #[test]
     fn compressed_snapshot_file_names_its_timeline() {
         let (engine, file) = (MemEngine::new(), tempfile::NamedTempFile::new().unwrap());
-        name_timeline(&engine, "timeline-1").unwrap();
+        let mut batch = Batch::default();
+        batch.put(Family::Meta, meta::ARCHIVE, [&[0; 8], &br#"{"timeline":"timeline-1"}"#[..]].concat());
+        crate::engine::Engine::write(&engine, batch).unwrap();
         let header = Header { cluster: 1, member: None, applied: None, revision: 1, membership: Default::default() };
         let mut out = snapshot_file::encoder(file.as_file()).unwrap();
         snapshot_file::write(&*engine.snapshot(), &header, &mut out).unwrap();

@@ -11,16 +11,15 @@ use super::revision::{Compaction, Revision};
 use super::store::read_state;
 use crate::engine::{Batch, Engine, Error, Family, schema};
 
-/// The highest revision that a bump may reach; the rest of the range is left for writes.
-const BUMPED_REVISION_MAX: i64 = i64::MAX / 2;
+use crate::jump::REVISION_MAX;
 
 /// Adds the records of a bump by `amount` to `batch`. History and Graves of `engine` must be empty, and Base may
 /// have only the large values of live keys.
 pub(crate) fn bump_revision(engine: &dyn Engine, amount: u64, batch: &mut Batch) -> Result<(), Error> {
     let failed = |reason: String| Error::Io { operation: "revision bump", reason };
     let mut state = read_state(|key| engine.get(Family::Meta, key)).map_err(|error| failed(error.to_string()))?;
-    let Some(revision) = state.revision.checked_add_unsigned(amount).filter(|sum| *sum <= BUMPED_REVISION_MAX) else {
-        return Err(failed(format!("revision {} plus {amount} is above {BUMPED_REVISION_MAX}", state.revision)));
+    let Some(revision) = state.revision.checked_add_unsigned(amount).filter(|sum| *sum <= REVISION_MAX) else {
+        return Err(failed(format!("revision {} plus {amount} is above {REVISION_MAX}", state.revision)));
     };
     state.revision = revision;
     state.compaction = Compaction { revision, ceiling: revision, prior: state.compaction.revision };

@@ -16,12 +16,14 @@
 //!   until all of (B, C] has been looked at: one that was replaced meanwhile is then found by the rule above.
 //! - Then B := C. Once a flush has made that durable, History below B is deleted. Open snapshots keep their rows, and the
 //!   engine frees the disk when they close.
+//! - On a disk without room for the copies, B comes closer to C in `stages` first.
 //!
 //! Rows exactly at B stay, tombstones included, because a watch may begin there (etcd issues 18089 and 19179).
 //! Promises: any prefix of this, cut by a crash or not, leaves every revision from C on readable, and is taken up where it
 //! stopped; no answer depends on how far it is. Source: etcd `server/storage/mvcc/kvstore_compaction.go`.
 
-use std::ops::ControlFlow;
+mod sorted;
+
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
@@ -29,19 +31,17 @@ use std::time::{Duration, Instant, SystemTime};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio_util::sync::CancellationToken;
 
-use super::apart;
+use self::sorted::Sorted;
 use super::compacted_hash::HistoryChecksum;
 use super::count::build_fences;
-use super::earlier::chunk_row;
 use super::error::Error;
 use super::key_row::read_grave;
-use super::layout::{APART_BYTES_MIN, Layout};
-use super::live::stop_at_error;
-use super::record::{KeyValue, kv_offset};
+use super::layout::Layout;
 use super::revision::{Compaction, NEVER_COMPACTED, Revision};
 use super::store::{Mvcc, Shared};
 use super::view::View;
-use crate::engine::schema::{self, HistoryHeader};
+use super::{apart, stages};
+use crate::engine::schema;
 use crate::engine::{self, Batch, Engine, Family, Snapshot};
 use crate::planted::{self, Bug};
 use crate::simulated;
@@ -285,20 +285,26 @@ pub(crate) fn step(shared: &Shared) -> Result<Step, Error> {
         }
         None if recorded.revision > progress.base => {
             progress.next = Revision { main: progress.base.max(0), sub: 0 };
-            recorded
+            stages::next(shared, &view, progress.base)?
         }
         None => return Ok(if apart::migrate(shared, engine, &view)? { Step::Migrated } else { Step::Idle }),
     };
     let since = Layout::load(|key| snapshot.get(Family::Meta, key))?.indexed_since();
-    if progress.next.main <= running.revision && since.is_some_and(|since| since <= running.revision) {
+    if !running.is_stage()
+        && progress.next.main <= running.revision
+        && since.is_some_and(|since| since <= running.revision)
+    {
         running.ceiling = view.revision();
     }
     let checksum = match progress.running {
+        // The history that a stage has removed is missing from the checksum.
+        _ if running.is_stage() || progress.base > running.prior => None,
         None => Some(HistoryChecksum::new(&running)),
         Some(_) => HistoryChecksum::load(&*snapshot, running.revision, Some(progress.next))?,
     };
     let sorted = Sorted::up_to(&view, &progress, &running, checksum, shared.config.compact_step_rows_max)?;
     let mut batch = sorted.batch;
+    stages::require_room(shared, &batch)?;
     if let Some(checksum) = sorted.checksum {
         checksum.save(sorted.next, &mut batch);
     }
@@ -332,125 +338,6 @@ pub(crate) fn step(shared: &Shared) -> Result<Step, Error> {
         fail::fail_point!("compactAfterSetFinishedCompact");
     }
     Ok(Step::More(sorted.rows))
-}
-
-/// Some rows of History sorted out.
-struct Sorted {
-    batch: Batch,
-    /// Graves that go unless apply has dug them anew: row, tombstone.
-    graves: Vec<(Bytes, Revision)>,
-    /// Large records that go to Base if they are live: their key's row, their revision, and the record.
-    large: Vec<(Bytes, Revision, Bytes)>,
-    /// The first row that was not looked at; `None` where all were.
-    next: Option<Revision>,
-    /// Versions that this compaction takes away, as etcd counts them: each that another has replaced, and tombstones.
-    removed: u64,
-    /// Rows that were looked at.
-    rows: usize,
-    /// Bytes of the rows that were looked at, and of the records that were looked up.
-    bytes: usize,
-    /// Of the rows up to `next`; `None` where a binary that keeps none has done a part of this compaction.
-    checksum: Option<HistoryChecksum>,
-}
-
-impl Sorted {
-    fn up_to(
-        view: &View<'_>,
-        progress: &Progress,
-        running: &Compaction,
-        checksum: Option<HistoryChecksum>,
-        rows_max: usize,
-    ) -> Result<Sorted, Error> {
-        let mut sorted = Sorted {
-            batch: Batch::default(),
-            graves: Vec::new(),
-            large: Vec::new(),
-            next: None,
-            removed: 0,
-            rows: 0,
-            bytes: 0,
-            checksum,
-        };
-        let from = schema::revision(progress.next.main, progress.next.sub);
-        let to = schema::revision(running.ceiling + 1, 0);
-        let mut result = Ok(());
-        view.snapshot().scan_step(Family::History, &from, Some(&to), &mut |row, value| {
-            let step = schema::read_revision(row).ok_or_else(|| Error::undecodable(Family::History, row));
-            let step = step.and_then(|at| {
-                if sorted.rows >= rows_max || sorted.bytes >= STEP_BYTES_MAX {
-                    sorted.next = Some(at.into());
-                    return Ok(ControlFlow::Break(()));
-                }
-                sorted.rows += 1;
-                sorted.look_at(view, progress, running, at.into(), value)?;
-                Ok(ControlFlow::Continue(()))
-            });
-            stop_at_error(&mut result, step)
-        })?;
-        result?;
-        sorted.copy_live(view)?;
-        Ok(sorted)
-    }
-
-    fn look_at(
-        &mut self,
-        view: &View<'_>,
-        progress: &Progress,
-        running: &Compaction,
-        at: Revision,
-        value: &[u8],
-    ) -> Result<(), Error> {
-        let row = schema::revision(at.main, at.sub);
-        let damaged = || Error::undecodable(Family::History, &row);
-        let (header, event) = HistoryHeader::decode(value).ok_or_else(damaged)?;
-        self.bytes += value.len();
-        if let Some(checksum) = &mut self.checksum {
-            checksum.add(view, running, at, value)?;
-        }
-        let previous = header.previous.map(Revision::from);
-        let moved = schema::has_flag(value, schema::FLAG_MOVED);
-        if at.main > running.revision {
-            let needed = previous.filter(|p| !moved && progress.base < p.main && p.main <= running.revision);
-            if let Some(needed) = needed
-                && let Some(kv) = view.version(needed)?
-            {
-                self.bytes += kv.len();
-                self.batch.put(Family::Base, base_row(needed), kv);
-            }
-            return Ok(());
-        }
-        let replaces = at.main > progress.base && previous.is_some();
-        let ends = header.delete && at.main < running.revision;
-        self.removed += u64::from(replaces) + u64::from(ends);
-        if let Some(stale) = previous.filter(|p| moved || p.main <= running.prior) {
-            self.batch.delete(Family::Base, base_row(stale));
-        }
-        let kv = || kv_offset(event).and_then(|offset| KeyValue::read(&event[offset..])).ok_or_else(damaged);
-        if ends {
-            self.graves.push((schema::key(kv()?.key), at));
-        }
-        if at.main <= progress.base {
-            return Ok(());
-        }
-        if schema::has_flag(value, schema::FLAG_CHUNK) {
-            self.batch.delete(Family::Graves, chunk_row(kv()?.key, at));
-        }
-        if let Some(record) = apart::record_of_event(value).filter(|record| record.len() >= APART_BYTES_MIN) {
-            self.large.push((schema::key(kv()?.key), at, Bytes::copy_from_slice(record)));
-        }
-        Ok(())
-    }
-
-    /// Copies the large records that their keys still point to. Looking these up together is cheaper.
-    fn copy_live(&mut self, view: &View<'_>) -> Result<(), Error> {
-        let rows: Vec<Bytes> = self.large.iter().map(|(row, ..)| row.clone()).collect();
-        for ((row, at, record), latest) in self.large.drain(..).zip(view.snapshot().get_many(Family::Latest, &rows)?) {
-            if latest.is_some_and(|latest| apart::points_to((&row, &latest), Some(at))) {
-                self.batch.put(Family::Base, base_row(at), record);
-            }
-        }
-        Ok(())
-    }
 }
 
 pub(super) fn base_row(revision: Revision) -> Bytes {

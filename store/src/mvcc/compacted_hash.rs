@@ -92,7 +92,8 @@ impl View<'_> {
         let next = progress.running.filter(|running| running.revision == compacted).map(|_| progress.next);
         let passed =
             if is_done || next.is_some() { HistoryChecksum::load(self.snapshot(), compacted, next)? } else { None };
-        if is_done && passed.is_none() {
+        let is_staged = progress.base > prior || progress.running.is_some_and(|running| running.is_stage());
+        if (is_done || is_staged) && passed.is_none() {
             return self.hash_kv(revision);
         }
         let (mut hash, mut rest) = (self.hash_kept(prior, revision)?, Revision::after(prior));

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use super::compact::Progress;
 use super::deferred::Digest;
 use super::earlier::{List, read_chunk_row};
+use super::jumps::Jumps;
 use super::key_row::{read_grave, read_latest};
 use super::layout::Layout;
 use super::live::Parts;
@@ -39,6 +40,8 @@ pub(crate) struct Consistency {
     layout: Layout,
     /// Whether History, Graves and Base are checked.
     with_history: bool,
+    /// The only gaps that History may have.
+    jumps: Jumps,
     /// The first revision that History must have.
     first: i64,
     /// The last row of History so far.
@@ -113,8 +116,14 @@ fn shown(key: &[u8]) -> impl std::fmt::Display {
 
 impl Consistency {
     /// The records of `meta` that [`Consistency::new`] reads.
-    pub(crate) const RECORDS: [&'static [u8]; 5] =
-        [schema::META_MVCC, schema::META_COMPACTION, schema::META_BUMPED, schema::META_DEFERRED, schema::META_INDEXED];
+    pub(crate) const RECORDS: [&'static [u8]; 6] = [
+        schema::META_MVCC,
+        schema::META_JUMPS,
+        schema::META_COMPACTION,
+        schema::META_BUMPED,
+        schema::META_DEFERRED,
+        schema::META_INDEXED,
+    ];
 
     /// Starts the check of a state at `revision` whose records `meta` returns. The error describes the problem.
     pub(crate) fn new(
@@ -125,6 +134,7 @@ impl Consistency {
         let state = read_state(|key| Ok(meta(key))).map_err(|_| "the revision record does not decode")?;
         let progress = Progress::load(|key| Ok(meta(key))).map_err(|_| "the compaction record does not decode")?;
         let layout = Layout::load(|key| Ok(meta(key))).map_err(|_| "the deferral or index record does not decode")?;
+        let jumps = Jumps::load(|key| Ok(meta(key))).map_err(|_| "the record of jumps does not decode")?;
         if state.revision != revision {
             return Err(format!("the header has revision {revision}, the state has revision {}", state.revision));
         }
@@ -141,7 +151,8 @@ impl Consistency {
             layout,
             // In format 3 they have live values too.
             with_history: with_history || layout.indexed_since().is_some(),
-            first: first.max(FIRST_REVISION + 1),
+            first: jumps.next_change(first.max(FIRST_REVISION + 1) - 1),
+            jumps,
             last: None,
             account_at_compaction: None,
             keys: 0,
@@ -217,7 +228,7 @@ impl Consistency {
     fn finish_history(&mut self) {
         let (revision, account) = (self.state.revision, self.state.account);
         match self.last {
-            Some((at, header)) if at.main == revision => {
+            Some((at, header)) if at.main == self.jumps.origin(revision) => {
                 let complete = (header.written, header.live) == (account.written, account.live);
                 if !complete {
                     self.report_incomplete(revision);
@@ -355,7 +366,7 @@ impl Consistency {
 
     /// The first revision of which History has shown no row yet.
     fn next_revision(&self) -> i64 {
-        self.last.map_or(self.first, |(last, _)| last.main.saturating_add(1))
+        self.last.map_or(self.first, |(last, _)| self.jumps.next_change(last.main))
     }
 
     /// Whether the running compaction has passed the event at `at` and removed from Base the version that it replaced.

@@ -45,7 +45,7 @@ impl View<'_> {
     pub fn hash_kv(&self, revision: i64) -> Result<Hashed, Error> {
         self.sound()?;
         let compact = self.compact_revision();
-        if revision > 0 && revision < compact {
+        if revision > 0 && (revision < compact || self.jumps()?.skips(revision)) {
             return Err(Error::Compacted);
         }
         if revision > self.revision() {

@@ -14,6 +14,7 @@ use super::compact::Progress;
 use super::earlier::List;
 use super::error::Error;
 use super::export::StoredVersion;
+use super::jumps::Jumps;
 use super::key_row::{read_grave, read_latest};
 use super::layout::Layout;
 use super::record::{Change, KeyRow, KeyValue};
@@ -70,6 +71,7 @@ pub(crate) struct Importer<'a> {
     engine: &'a dyn Engine,
     compacted: i64,
     layout: Layout,
+    jumps: Jumps,
     state: State,
     last: Option<Revision>,
     batch: Batch,
@@ -91,6 +93,7 @@ impl<'a> Importer<'a> {
             engine,
             compacted: compact_revision.max(NEVER_COMPACTED),
             layout: Layout::default(),
+            jumps: Jumps::default(),
             state: State { revision: compact_revision.max(FIRST_REVISION), ..State::EMPTY },
             last: None,
             batch: Batch::default(),
@@ -103,6 +106,11 @@ impl<'a> Importer<'a> {
     pub(crate) fn with_values_apart(mut self) -> Importer<'a> {
         self.layout.raise(schema::FORMAT_3_CLUSTER_VERSION, FIRST_REVISION, &mut self.batch);
         self
+    }
+
+    /// Accepts these gaps in the history, and keeps them.
+    pub(crate) fn with_jumps(self, jumps: Jumps) -> Importer<'a> {
+        Importer { jumps, ..self }
     }
 
     /// Takes the next row of the bucket, whatever its revision.
@@ -136,6 +144,8 @@ impl<'a> Importer<'a> {
             // etcd may have removed any of the events at the compact revision.
             self.batch.put(Family::Meta, schema::META_BUMPED, revision.to_be_bytes().to_vec());
         }
+        self.state.revision = self.jumps.next_change(self.state.revision) - 1;
+        self.jumps.save(&mut self.batch);
         self.state.account.defragment();
         self.batch.put(Family::Meta, schema::META_MVCC, self.state.encode());
         self.write_batch()?;
@@ -151,7 +161,7 @@ impl<'a> Importer<'a> {
             return Err("is out of order");
         }
         let continues = self.last == Some(Revision { sub: at.sub - 1, ..at });
-        let follows = at == Revision { main: self.state.revision + 1, sub: 0 };
+        let follows = at == Revision { main: self.jumps.next_change(self.state.revision), sub: 0 };
         if at.main > self.compacted && !continues && !follows {
             return Err("follows a gap in the history above the compact revision");
         }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::earlier::List;
 use super::error::Error;
+use super::jumps::Jumps;
 use super::key_range::KeyRange;
 use super::record::KeyValue;
 use super::revision::Revision;
@@ -81,6 +82,9 @@ pub(crate) trait Live {
 
     /// The compact revision.
     fn compact_revision(&self) -> i64;
+
+    /// The ranges of revisions that the store has skipped.
+    fn jumps(&self) -> Result<Jumps, Error>;
 
     /// Visits the keys of `range` that exist at revision `at`, compact ≤ `at` ≤ current, in key order or against it.
     fn visit(&self, range: &KeyRange, at: i64, direction: Direction, visit: &mut VisitRow<'_>) -> Result<(), Error>;

@@ -29,6 +29,7 @@ mod graves;
 mod hash;
 mod header_cache;
 mod import;
+mod jumps;
 mod key_range;
 mod key_row;
 mod layout;
@@ -48,6 +49,7 @@ mod revision;
 mod rows;
 mod search;
 mod size;
+mod stages;
 mod store;
 mod txn;
 mod view;
@@ -67,6 +69,8 @@ mod hash_test;
 #[cfg(test)]
 mod import_test;
 #[cfg(test)]
+mod jumps_test;
+#[cfg(test)]
 mod model;
 #[cfg(test)]
 mod model_test;
@@ -83,6 +87,7 @@ pub use error::Error;
 pub(crate) use export::{StoredVersion, export, export_lengths};
 pub use hash::Hashed;
 pub(crate) use import::{ImportError, Importer};
+pub(crate) use jumps::Jumps;
 pub(crate) use lost_values::LostValues;
 pub use metrics::Metrics;
 pub(crate) use postponed::Postponed;
@@ -93,5 +98,6 @@ pub use revision::{Revision, revision_of};
 pub use size::Sizes;
 pub(crate) use store::bytes_in_use;
 pub use store::{Config, Mvcc};
+pub(crate) use txn::is_cut;
 pub use view::View;
 pub use writer::{Answer, Group, Writer};

@@ -106,6 +106,8 @@ struct World<C> {
     model: Model,
     /// So that keys have enough changes for chunks.
     compacts_rarely: bool,
+    /// Whether most compactions find a full disk, and go in stages.
+    is_staged: bool,
 }
 
 fn config() -> Config {
@@ -114,6 +116,7 @@ fn config() -> Config {
         hash_buffer_bytes_max: 300,
         header_cache_bytes_max: 1500,
         fence_keys_max: 2,
+        disk: Some(crate::disk::Reserve::new(Path::new("."), 0)),
         ..Config::default()
     }
 }
@@ -129,6 +132,12 @@ fn grant_leases(engine: &dyn Engine) {
 impl<C: Crashing> World<C> {
     fn new(seed: u64, under: C) -> World<C> {
         grant_leases(&*under.engine());
+        let is_staged = seed % 3 == 1;
+        if is_staged {
+            let mut batch = Batch::default();
+            batch.put(Family::Meta, crate::meta::CLUSTER_VERSION, crate::member::version::JUMPS.to_be_bytes().to_vec());
+            under.engine().write(batch).and_then(|()| under.engine().flush()).expect("written");
+        }
         let (mvcc, writer) = Mvcc::open(under.engine(), config()).expect("opens");
         World {
             rng: StdRng::seed_from_u64(seed),
@@ -138,6 +147,7 @@ impl<C: Crashing> World<C> {
             log: Vec::new(),
             model: Model::new(),
             compacts_rarely: seed.is_multiple_of(4),
+            is_staged,
         }
     }
 
@@ -348,7 +358,9 @@ impl<C: Crashing> World<C> {
     /// `is_replayed`: the store has caught up with the model.
     fn compact_some(&mut self, is_replayed: bool) {
         for _ in 0..self.rng.random_range(1..6) {
-            match compact::step(&self.mvcc.shared).expect("stepped") {
+            let is_full = self.is_staged && self.rng.random_bool(0.8);
+            let step = || compact::step(&self.mvcc.shared).expect("stepped");
+            match if is_full { crate::simulated::with_full_disk(step) } else { step() } {
                 Step::More(_) | Step::Migrated => {}
                 Step::Flushed(engine) if self.rng.random_bool(0.7) => {
                     compact::remove(&self.mvcc.shared, &engine).expect("removed");
@@ -370,7 +382,8 @@ impl<C: Crashing> World<C> {
             Family::Graves => value.len() != schema::REVISION_BYTES,
             _ => false,
         };
-        assert!(format == schema::FORMAT_3 || !rows.iter().any(is_extended), "0.3.0 would misread this state");
+        let is_indexed = format == schema::FORMAT_3 || format == schema::FORMAT_4;
+        assert!(is_indexed || !rows.iter().any(is_extended), "0.3.0 would misread this state");
         if is_replayed && self.model.compact > 0 {
             let compactions = self.log.iter().flatten().filter_map(|done| match done {
                 (Do::Compact(revision), Came::Compact(Ok(()))) => Some(*revision),
@@ -381,7 +394,11 @@ impl<C: Crashing> World<C> {
             before.compact = prior;
             let expected = before.hash(self.model.compact);
             let hashed = self.mvcc.read(|view| view.hash_for_client(self.model.compact)).expect("readable");
-            assert_eq!((hashed.hash, hashed.compact_revision), (expected, prior));
+            // A stage removes history without a checksum of it.
+            let is_after = self.is_staged && hashed.compact_revision == self.model.compact;
+            let expected =
+                if is_after { (self.model.hash(self.model.compact), self.model.compact) } else { (expected, prior) };
+            assert_eq!((hashed.hash, hashed.compact_revision), expected);
         }
     }
 

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use super::earlier::{Earlier, List};
 use super::error::Error;
 use super::header_cache::{Head, HeaderCache};
+use super::jumps::Jumps;
 use super::key_range::KeyRange;
 use super::live::{Live, Parts, Row, VisitRow};
 use super::record::KeyValue;
@@ -120,6 +121,8 @@ pub(crate) struct Overlaid<'a> {
     pub below: View<'a>,
     pub overlay: &'a Overlay,
     pub headers: &'a HeaderCache,
+    /// Set if the group has made a jump.
+    pub jumps: Option<&'a Jumps>,
     /// The current revision, a transaction's own included once it has changed something.
     pub revision: i64,
 }
@@ -131,6 +134,10 @@ impl Live for Overlaid<'_> {
 
     fn compact_revision(&self) -> i64 {
         self.below.compact_revision()
+    }
+
+    fn jumps(&self) -> Result<Jumps, Error> {
+        self.jumps.cloned().map_or_else(|| self.below.jumps(), Ok)
     }
 
     fn visit(&self, range: &KeyRange, at: i64, direction: Direction, visit: &mut VisitRow<'_>) -> Result<(), Error> {

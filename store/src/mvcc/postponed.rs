@@ -4,13 +4,13 @@
 
 use std::ops::ControlFlow;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 use super::compact::base_row;
 use super::error::Error;
 use super::live::{Live, Parts, RECORDS_TOGETHER_MAX, Row};
 use super::revision::Revision;
-use super::rows::{Kept, Rows, framed_bytes};
+use super::rows::{Kept, PIECE_BYTES, Rows, frame, framed_bytes};
 use super::view::View;
 use crate::engine::Family;
 
@@ -18,15 +18,22 @@ use crate::engine::Family;
 const EAGER_BYTES: usize = 1 << 20;
 
 enum Record {
+    /// Small records in wire form.
     Read(Bytes),
-    Apart { revision: Revision, bytes: usize },
+    Apart {
+        revision: Revision,
+        bytes: usize,
+    },
 }
 
 /// Records that follow those that have been read.
 #[derive(Default)]
 pub(crate) struct Postponed {
     records: Vec<Record>,
-    /// Their length in wire form.
+    /// Small records that follow them.
+    open: BytesMut,
+    count: usize,
+    /// The length of all in wire form.
     bytes: usize,
 }
 
@@ -37,13 +44,21 @@ impl Postponed {
 
     /// The most pieces that [`Postponed::read`] sends.
     pub(crate) fn pieces_max(&self) -> usize {
-        self.records.len()
+        2 * (self.records.len() + 1)
+    }
+
+    fn close(&mut self) {
+        if !self.open.is_empty() {
+            self.records.push(Record::Read(self.open.split().freeze()));
+        }
     }
 
     /// Sends the records in wire form, unless `send` stops it. `view` is the one that listed them.
-    pub(crate) fn read(self, view: &View<'_>, send: &mut dyn FnMut(Bytes) -> ControlFlow<()>) -> Result<(), Error> {
-        let mut rows = Rows::default();
-        for records in self.records.chunks(RECORDS_TOGETHER_MAX) {
+    pub(crate) fn read(mut self, view: &View<'_>, send: &mut dyn FnMut(Bytes) -> ControlFlow<()>) -> Result<(), Error> {
+        self.close();
+        let (mut rows, mut rest) = (Rows::default(), self.records.into_iter());
+        while rest.len() > 0 {
+            let records: Vec<Record> = rest.by_ref().take(RECORDS_TOGETHER_MAX).collect();
             let apart = records.iter().filter_map(|record| match record {
                 Record::Read(_) => None,
                 Record::Apart { revision, .. } => Some(*revision),
@@ -51,10 +66,10 @@ impl Postponed {
             let mut fetched = view.records(&apart.collect::<Vec<_>>())?.into_iter();
             for record in records {
                 match record {
-                    Record::Read(kv) => rows.push(kv),
+                    Record::Read(framed) => rows.push_framed(framed),
                     Record::Apart { revision, bytes } => {
-                        let kv = fetched.next().filter(|kv| kv.len() == *bytes);
-                        rows.push(&kv.ok_or_else(|| Error::undecodable(Family::Base, &base_row(*revision)))?);
+                        let kv = fetched.next().filter(|kv| kv.len() == bytes);
+                        rows.push(&kv.ok_or_else(|| Error::undecodable(Family::Base, &base_row(revision)))?);
                     }
                 }
             }
@@ -78,8 +93,8 @@ pub(super) struct Split {
 }
 
 impl Split {
-    fn add(&mut self, record: Record, kv: &[u8], bytes: usize) {
-        self.postponed.records.push(record);
+    fn add(&mut self, kv: &[u8], bytes: usize) {
+        self.postponed.count += 1;
         self.postponed.bytes += framed_bytes(bytes);
         self.last.clear();
         self.last.extend_from_slice(kv);
@@ -88,18 +103,25 @@ impl Split {
 
 impl Kept for Split {
     fn push(&mut self, kv: &[u8]) {
-        if self.postponed.records.is_empty() {
+        if self.postponed.count == 0 {
             self.read_bytes += kv.len();
             self.read.push(kv);
         } else {
-            self.add(Record::Read(Bytes::copy_from_slice(kv)), kv, kv.len());
+            if self.postponed.open.capacity() - self.postponed.open.len() < framed_bytes(kv.len()) {
+                self.postponed.close();
+                self.postponed.open = BytesMut::with_capacity(PIECE_BYTES);
+            }
+            frame(kv, &mut self.postponed.open);
+            self.add(kv, kv.len());
         }
     }
 
     fn postpone(&mut self, row: &Row<'_>) -> bool {
         match row.parts {
             Parts::NoValue { record_bytes: bytes } if self.read_bytes >= EAGER_BYTES => {
-                self.add(Record::Apart { revision: row.revision, bytes }, row.kv, bytes);
+                self.postponed.close();
+                self.postponed.records.push(Record::Apart { revision: row.revision, bytes });
+                self.add(row.kv, bytes);
                 true
             }
             _ => false,
@@ -107,11 +129,11 @@ impl Kept for Split {
     }
 
     fn count(&self) -> usize {
-        self.read.count() + self.postponed.records.len()
+        self.read.count() + self.postponed.count
     }
 
     fn last(&self) -> Option<&[u8]> {
-        if self.postponed.records.is_empty() { self.read.last() } else { Some(&self.last) }
+        if self.postponed.count == 0 { self.read.last() } else { Some(&self.last) }
     }
 }
 

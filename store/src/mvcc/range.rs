@@ -53,7 +53,8 @@ pub(crate) fn revision_in_txn(live: &dyn Live, asked: i64) -> Result<i64, Error>
     if asked > live.revision() {
         return Err(Error::FutureRevision);
     }
-    if asked != 0 && asked < live.compact_revision() {
+    let is_past = 0 < asked && asked < live.revision();
+    if (asked != 0 && asked < live.compact_revision()) || (is_past && live.jumps()?.skips(asked)) {
         return Err(Error::Compacted);
     }
     Ok(if asked <= 0 { live.revision() } else { asked })

@@ -11,7 +11,7 @@ use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 use super::live::Row;
 
 /// Bytes of a piece: several of HTTP/2's frames, and few enough that the allocator keeps them for the next answer.
-const PIECE_BYTES: usize = 128 << 10;
+pub(super) const PIECE_BYTES: usize = 128 << 10;
 
 /// The number of `kvs` in `etcdserverpb.RangeResponse`.
 const KVS_TAG: u32 = 2;
@@ -19,6 +19,13 @@ const KVS_TAG: u32 = 2;
 /// The length of a record in wire form.
 pub(super) fn framed_bytes(record_bytes: usize) -> usize {
     1 + encoded_len_varint(record_bytes as u64) + record_bytes
+}
+
+/// Appends a record in wire form.
+pub(super) fn frame(kv: &[u8], out: &mut BytesMut) {
+    encode_key(KVS_TAG, WireType::LengthDelimited, out);
+    encode_varint(kv.len() as u64, out);
+    out.put_slice(kv);
 }
 
 /// Where a scan puts the records that it finds.
@@ -60,6 +67,23 @@ pub(super) struct Rows {
 }
 
 impl Rows {
+    fn make_room(&mut self, bytes: usize) {
+        if self.piece.capacity() - self.piece.len() < bytes {
+            let piece = std::mem::replace(&mut self.piece, BytesMut::with_capacity(PIECE_BYTES.max(bytes))).freeze();
+            self.full.extend(Some(piece).filter(|piece| !piece.is_empty()));
+        }
+    }
+
+    /// Adds records in wire form, which are neither counted nor the last. Many of them become a piece without a copy.
+    pub(super) fn push_framed(&mut self, framed: Bytes) {
+        if framed.len() < PIECE_BYTES / 4 {
+            self.make_room(framed.len());
+            self.piece.put_slice(&framed);
+        } else {
+            self.full.extend([self.piece.split().freeze(), framed].into_iter().filter(|piece| !piece.is_empty()));
+        }
+    }
+
     /// Removes the pieces that take no more records.
     pub(super) fn take_full(&mut self) -> impl Iterator<Item = Bytes> {
         self.full.drain(..)
@@ -74,16 +98,9 @@ impl Rows {
 
 impl Kept for Rows {
     fn push(&mut self, kv: &[u8]) {
-        let framed = framed_bytes(kv.len());
-        if self.piece.capacity() - self.piece.len() < framed {
-            let next = BytesMut::with_capacity(PIECE_BYTES.max(framed));
-            let piece = std::mem::replace(&mut self.piece, next).freeze();
-            self.full.extend(Some(piece).filter(|piece| !piece.is_empty()));
-        }
-        encode_key(KVS_TAG, WireType::LengthDelimited, &mut self.piece);
-        encode_varint(kv.len() as u64, &mut self.piece);
-        self.last = self.piece.len();
-        self.piece.put_slice(kv);
+        self.make_room(framed_bytes(kv.len()));
+        frame(kv, &mut self.piece);
+        self.last = self.piece.len() - kv.len();
         self.count += 1;
     }
 

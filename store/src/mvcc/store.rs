@@ -14,6 +14,7 @@ use super::count::Remaining;
 use super::error::Error;
 use super::fence::Fenced;
 use super::header_cache::HeaderCache;
+use super::jumps::Jumps;
 use super::layout::Layout;
 use super::metrics::Metrics;
 use super::read_cache::ReadCache;
@@ -38,6 +39,8 @@ pub struct Config {
     pub hash_buffer_bytes_max: usize,
     /// What commits and compactions move. Default: handles that nobody reads.
     pub metrics: Metrics,
+    /// The state's disk. Without it, a compaction takes no care of the free space.
+    pub disk: Option<crate::disk::Reserve>,
 }
 
 impl Default for Config {
@@ -49,6 +52,7 @@ impl Default for Config {
             fence_keys_max: 256,
             hash_buffer_bytes_max: HASH_BUFFER_BYTES,
             metrics: Metrics::default(),
+            disk: None,
         }
     }
 }
@@ -69,6 +73,10 @@ pub(crate) struct Shared {
     revision: AtomicI64,
     compact_revision: AtomicI64,
     keys: AtomicI64,
+    /// As apply has committed them, for the watch hub, which must not wait for the engine.
+    pub jumps: RwLock<Jumps>,
+    /// A revision that may lack deletes, or -1.
+    pub partial: AtomicI64,
     sizes: Mutex<LocalSizes>,
     /// Held while a batch is written, while a compaction step checks graves and removes them, and while fences are put in
     /// place.
@@ -123,6 +131,11 @@ impl Shared {
         }
     }
 
+    /// Call before the revision after the newest jump is published.
+    pub(crate) fn publish_jumps(&self, jumps: Jumps) {
+        *self.jumps.write().unwrap_or_else(PoisonError::into_inner) = jumps;
+    }
+
     pub(crate) fn take_defragmented(&self) -> bool {
         std::mem::take(&mut self.lock_sizes().defragmented)
     }
@@ -155,6 +168,8 @@ impl Mvcc {
             revision: AtomicI64::new(state.revision),
             compact_revision: AtomicI64::new(state.compaction.revision),
             keys: AtomicI64::new(state.keys.unwrap_or(0)),
+            jumps: RwLock::new(Jumps::load(|key| engine.get(Family::Meta, key))?),
+            partial: AtomicI64::new(load_partial(&*engine)?),
             sizes: Mutex::new(LocalSizes { sizes: state.account.sizes(), defragmented: false }),
             gate: Mutex::new(()),
             work_due: Notify::new(),
@@ -226,6 +241,8 @@ impl Mvcc {
         let state = load_state(&*engine)?;
         let removed = Progress::load(|key| engine.get(Family::Meta, key))?.removed;
         writer.layout = Layout::open(&*engine, state.revision)?;
+        self.shared.publish_jumps(Jumps::load(|key| engine.get(Family::Meta, key))?);
+        self.shared.partial.store(load_partial(&*engine)?, Ordering::Release);
         let _gate = self.shared.gate.lock().unwrap_or_else(PoisonError::into_inner);
         writer.engine = engine.clone();
         writer.state = state;
@@ -236,6 +253,11 @@ impl Mvcc {
         self.shared.removed.send_replace(removed);
         Ok(())
     }
+}
+
+fn load_partial(engine: &dyn Engine) -> Result<i64, Error> {
+    let Some(record) = engine.get(Family::Meta, schema::META_PARTIAL)? else { return Ok(-1) };
+    record[..].try_into().map(i64::from_be_bytes).map_err(|_| Error::undecodable(Family::Meta, schema::META_PARTIAL))
 }
 
 fn load_state(engine: &dyn Engine) -> Result<State, Error> {

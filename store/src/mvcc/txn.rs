@@ -19,6 +19,7 @@ use super::key_range::KeyRange;
 use super::live::Live;
 use super::range::{self, Ranged};
 use super::record::KeyValue;
+use super::size::row_bytes;
 use crate::command::Refusal;
 use crate::engine::{Direction, Family};
 
@@ -105,22 +106,28 @@ pub(crate) fn check_puts(
 }
 
 /// The answer of a transaction without writes, checked before.
-pub(crate) fn answer(live: &dyn Live, r: &pb::TxnRequest, path: &Path) -> Result<pb::TxnResponse, Error> {
-    answer_from(live, r, &mut path.iter().copied())
+pub(crate) fn answer(
+    live: &dyn Live,
+    r: &pb::TxnRequest,
+    path: &Path,
+    mut room: Room,
+) -> Result<pb::TxnResponse, Error> {
+    answer_from(live, r, &mut path.iter().copied(), &mut room)
 }
 
 fn answer_from(
     live: &dyn Live,
     r: &pb::TxnRequest,
     path: &mut dyn Iterator<Item = bool>,
+    room: &mut Room,
 ) -> Result<pb::TxnResponse, Error> {
     let succeeded = path.next().expect("the path has one choice for each transaction on it");
     let mut responses = Vec::new();
     for op in branch(r, succeeded) {
         let response = match &op.request {
-            Some(Request::RequestRange(r)) => Some(Response::ResponseRange(answer_range(live, r)?)),
+            Some(Request::RequestRange(r)) => Some(Response::ResponseRange(room.answer_range(live, r)?)),
             Some(Request::RequestTxn(inner)) => {
-                Some(Response::ResponseTxn(with_empty_header(answer_from(live, inner, path)?)))
+                Some(Response::ResponseTxn(with_empty_header(answer_from(live, inner, path, room)?)))
             }
             Some(_) => return Err(Error::WriteInRead),
             None => None,
@@ -130,10 +137,34 @@ fn answer_from(
     Ok(pb::TxnResponse { header: None, succeeded, responses })
 }
 
-/// A range within a transaction; its header carries the revision, as etcd's does.
-pub(crate) fn answer_range(live: &dyn Live, r: &pb::RangeRequest) -> Result<pb::RangeResponse, Error> {
-    let Ranged { kvs, more, count } = range::range(live, r, range::revision_in_txn(live, r.revision)?)?;
-    Ok(pb::RangeResponse { header: Some(header_at(live.revision())), kvs, more, count })
+/// The bytes that the ranges of one transaction may still return: as many as one range over all keys, or [`Room::BYTES_MIN`].
+pub(crate) struct Room(i64);
+
+impl Room {
+    const BYTES_MIN: i64 = 16 << 20;
+
+    pub(crate) fn new(live_bytes: i64) -> Room {
+        Room(live_bytes.max(Room::BYTES_MIN))
+    }
+
+    /// A range within a transaction; its header carries the revision, as etcd's does. Without room it is not read, and has no header.
+    pub(crate) fn answer_range(&mut self, live: &dyn Live, r: &pb::RangeRequest) -> Result<pb::RangeResponse, Error> {
+        if self.0 < 0 {
+            return Ok(pb::RangeResponse::default());
+        }
+        let Ranged { kvs, more, count } = range::range(live, r, range::revision_in_txn(live, r.revision)?)?;
+        self.0 -= kvs.iter().map(|kv| row_bytes(kv.0.len())).sum::<i64>();
+        Ok(pb::RangeResponse { header: Some(header_at(live.revision())), kvs, more, count })
+    }
+}
+
+/// Whether a range was left out for lack of [`Room`].
+pub(crate) fn is_cut(response: &pb::TxnResponse) -> bool {
+    response.responses.iter().any(|op| match &op.response {
+        Some(Response::ResponseRange(range)) => range.header.is_none(),
+        Some(Response::ResponseTxn(inner)) => is_cut(inner),
+        _ => false,
+    })
 }
 
 /// A header within a transaction: only its revision is known here, and only that is filled by etcd too.

@@ -21,6 +21,7 @@ use super::apart::record_of_event;
 use super::compact::Progress;
 use super::count::Counting;
 use super::error::Error;
+use super::jumps::Jumps;
 use super::key_range::KeyRange;
 use super::key_row::{Grave, read_grave, read_latest};
 use super::live::{Live, Row, VisitRow, stop_at_error};
@@ -84,6 +85,10 @@ impl<'a> View<'a> {
         self.state.compaction
     }
 
+    pub(super) fn live_bytes_at_compaction(&self) -> i64 {
+        self.state.account.compact_live
+    }
+
     pub(crate) fn snapshot(&self) -> &'a dyn Snapshot {
         self.snapshot
     }
@@ -132,7 +137,7 @@ impl<'a> View<'a> {
         self.sound()?;
         let path = txn::decide(self, r)?;
         txn::check_ranges(self, r, &path)?;
-        txn::answer(self, r, &path)
+        txn::answer(self, r, &path, txn::Room::new(self.state.account.live))
     }
 
     /// The encoded record of `key` now.
@@ -154,8 +159,10 @@ impl<'a> View<'a> {
         // The event's key has changed since, so what is left of its earlier version is in History or in Base.
         let Some(kv) = self.version(previous.into())? else { return Ok(None) };
         let read = KeyValue::read(&kv).filter(|read| read.key == key);
-        read.ok_or_else(|| Error::undecodable(Family::History, &schema::revision(previous.0, previous.1)))?;
-        Ok(Some(kv))
+        let read =
+            read.ok_or_else(|| Error::undecodable(Family::History, &schema::revision(previous.0, previous.1)))?;
+        // See `stages` for the placeholder.
+        Ok((read.version > 0).then(|| kv.clone()))
     }
 
     /// Keys attached to `lease`, sorted.
@@ -285,6 +292,10 @@ impl Live for View<'_> {
 
     fn compact_revision(&self) -> i64 {
         self.state.compaction.revision
+    }
+
+    fn jumps(&self) -> Result<Jumps, Error> {
+        Jumps::load(|key| self.snapshot.get(Family::Meta, key))
     }
 
     fn visit(&self, range: &KeyRange, at: i64, direction: Direction, visit: &mut VisitRow<'_>) -> Result<(), Error> {

@@ -1,5 +1,8 @@
 //! History for the watch hub: its door `watch::Source` onto this room.
 
+use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 
 use super::error::Error;
@@ -14,6 +17,13 @@ impl Source for Mvcc {
 
     fn compact_revision(&self) -> i64 {
         Mvcc::compact_revision(self)
+    }
+
+    fn jump_over(&self, start: i64) -> Option<i64> {
+        if start == self.shared.partial.load(Ordering::Acquire) {
+            return Some(start + 1);
+        }
+        self.shared.jumps.read().unwrap_or_else(PoisonError::into_inner).overtakes_watch(start)
     }
 
     fn events(&self, from: i64, revisions_max: usize, bytes_max: usize) -> Result<Vec<RevisionEvents>, SourceError> {

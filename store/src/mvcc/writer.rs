@@ -23,8 +23,10 @@ use super::cost::Held;
 use super::error::Error;
 use super::fence::{Fenced, count_change};
 use super::header_cache::HeaderCache;
+use super::jumps::Jumps;
 use super::key_range::KeyRange;
 use super::layout::Layout;
+use super::live::Live as _;
 use super::overlay::{Overlaid, Overlay};
 use super::record::KeyValue;
 use super::revision::{FIRST_REVISION, State};
@@ -82,7 +84,7 @@ pub(crate) struct Changes {
     pub overlay: Overlay,
     pub state: Option<State>,
     pub layout: Layout,
-    /// Closed revisions.
+    /// Closed revisions. The end of a jump is one without events.
     pub events: Vec<RevisionEvents>,
     /// (written, live) of the size account after each of them.
     pub accounts: Vec<(i64, i64)>,
@@ -91,6 +93,8 @@ pub(crate) struct Changes {
     /// See [`Group::set_responds`].
     pub omits_reads: bool,
     pub held: Held,
+    /// Set if the group has made a jump.
+    pub jumps: Option<Jumps>,
 }
 
 /// Commands applied together.
@@ -181,7 +185,7 @@ impl<'w> Group<'w> {
             }
             path
         };
-        let response = self.run(r, &mut path.into_iter())?;
+        let response = self.run(r, &mut path.into_iter(), &mut txn::Room::new(self.state().account.live))?;
         self.close_revision();
         Ok(Ok(response))
     }
@@ -228,14 +232,15 @@ impl<'w> Group<'w> {
     /// What ends the process.
     pub fn compact(&mut self, revision: i64) -> Answer<()> {
         let state = *self.state();
-        if revision <= state.compaction.revision {
+        let jumps = self.overlaid().jumps()?;
+        if revision <= state.compaction.revision || jumps.skips(revision) {
             return Ok(Err(Refusal::Compacted));
         }
         if revision > state.revision {
             return Ok(Err(Refusal::FutureRevision));
         }
         fail::fail_point!("compactBeforeCommitScheduledCompact");
-        let (written, live) = self.account_at(revision)?;
+        let (written, live) = self.account_at(jumps.origin(revision))?;
         let state = self.state_mut();
         state.compaction =
             super::revision::Compaction { revision, ceiling: state.revision, prior: state.compaction.revision };
@@ -278,11 +283,11 @@ impl<'w> Group<'w> {
             }
         }
         fail::fail_point!("afterCommit");
-        assert_eq!(
-            state.revision - self.committed.revision,
-            i64::try_from(self.group.events.len()).unwrap_or(-1),
-            "each revision has its events"
-        );
+        let last_closed = self.group.events.last().map_or(self.committed.revision, |closed| closed.revision);
+        assert_eq!(state.revision, last_closed, "each revision has its events");
+        if let Some(jumps) = self.group.jumps.take() {
+            self.shared.publish_jumps(jumps);
+        }
         let compacted = state.compaction != self.committed.compaction;
         *self.committed = state;
         let is_new_format = mem::replace(self.committed_layout, self.group.layout) != self.group.layout;
@@ -340,17 +345,23 @@ impl<'w> Group<'w> {
     /// The store as the next command, or the rest of a transaction, sees it.
     pub(crate) fn overlaid(&self) -> Overlaid<'_> {
         let revision = self.state().revision + i64::from(!self.group.open.is_empty());
-        Overlaid { below: self.view(), overlay: &self.group.overlay, headers: self.headers, revision }
+        let jumps = self.group.jumps.as_ref();
+        Overlaid { below: self.view(), overlay: &self.group.overlay, headers: self.headers, jumps, revision }
     }
 
-    fn run(&mut self, r: &pb::TxnRequest, path: &mut dyn Iterator<Item = bool>) -> Result<pb::TxnResponse, Error> {
+    fn run(
+        &mut self,
+        r: &pb::TxnRequest,
+        path: &mut dyn Iterator<Item = bool>,
+        room: &mut txn::Room,
+    ) -> Result<pb::TxnResponse, Error> {
         let succeeded = path.next().expect("the path has one choice for each transaction on it");
         let mut responses = Vec::new();
         for op in txn::branch(r, succeeded) {
             let response = match &op.request {
                 Some(Request::RequestRange(_)) if self.group.omits_reads => None,
                 Some(Request::RequestRange(range)) => {
-                    let response = txn::answer_range(&self.overlaid(), range)?;
+                    let response = room.answer_range(&self.overlaid(), range)?;
                     self.group.held.add_records(&response.kvs);
                     Some(Response::ResponseRange(response))
                 }
@@ -366,7 +377,7 @@ impl<'w> Group<'w> {
                     Some(Response::ResponseDeleteRange(response))
                 }
                 Some(Request::RequestTxn(inner)) => {
-                    Some(Response::ResponseTxn(txn::with_empty_header(self.run(inner, path)?)))
+                    Some(Response::ResponseTxn(txn::with_empty_header(self.run(inner, path, room)?)))
                 }
                 None => None,
             };
@@ -444,9 +455,16 @@ impl<'w> Group<'w> {
         if revision <= FIRST_REVISION {
             return Ok((0, 0));
         }
-        if let Ok(newer) = usize::try_from(revision - self.committed.revision) {
-            let Account { written, live, .. } = self.committed.account;
-            return Ok(if newer == 0 { (written, live) } else { self.group.accounts[newer - 1] });
+        if let Ok(closed) = self.group.events.binary_search_by_key(&revision, |closed| closed.revision) {
+            return Ok(self.group.accounts[closed]);
+        }
+        let State { compaction, account, .. } = *self.state();
+        if revision == self.committed.revision {
+            return Ok((self.committed.account.written, self.committed.account.live));
+        }
+        // A jump may begin at a revision whose rows are gone.
+        if revision <= compaction.revision {
+            return Ok((account.compact_written, account.compact_live));
         }
         self.view().account_at(revision)
     }

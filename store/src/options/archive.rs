@@ -19,6 +19,8 @@ pub struct Settings {
     pub recipients: Vec<String>,
     /// The file that `recipients` were read from. It is read again only to report that it has changed.
     pub key_file: Option<PathBuf>,
+    /// `--archive-key-file` names an empty file. If it does on all voters, an encrypted archive becomes plain.
+    pub is_plain: bool,
     /// `--archive-name`: what the record calls the cluster, in place of its members' names.
     pub name: Option<String>,
 }
@@ -31,6 +33,7 @@ impl Default for Settings {
             retention: 5,
             recipients: Vec::new(),
             key_file: None,
+            is_plain: false,
             name: None,
         }
     }

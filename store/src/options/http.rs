@@ -6,7 +6,7 @@
 pub struct Settings {
     /// Serve the JSON gateway under `/v3` (`--enable-grpc-gateway`; on by default).
     pub gateway: bool,
-    /// Origins that browsers may call from (`--cors`); `*` or an empty list allows all.
+    /// Origins that browsers may call from (`--cors`); `*` allows all.
     pub cors: Vec<String>,
     /// Serve CPU profiles under `/debug/pprof/` (`--enable-pprof`).
     pub pprof: bool,

@@ -1,5 +1,7 @@
 //! The node: the parts of `raft` as one thing that the services can ask.
 
+pub(super) mod past;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,14 +88,17 @@ impl Node {
         self.replica.voting.begin_stop();
     }
 
-    /// Waits while this member may be an old copy of a cluster's founder. Every request of a client passes here.
+    /// Waits while this member may be an old copy of a cluster's founder, or has not settled. Every request of a client passes here.
     pub(crate) async fn confirmed(&self) -> Result<(), Unserved> {
         let probation = &self.admission.probation;
-        if !probation.is_on() {
+        if !probation.is_on() && self.replica.settled.initialized() {
             return Ok(());
         }
         // Boxed, so that the rare wait does not enlarge the future of every request.
-        let passed = self.replica.shutdown.run_until_cancelled(probation.passed());
+        let passed = self.replica.shutdown.run_until_cancelled(async {
+            self.replica.settled.wait().await;
+            probation.passed().await;
+        });
         match Box::pin(tokio::time::timeout(self.replica.timing.budget, passed)).await {
             Ok(passed) => passed.ok_or(Unserved::Stopped),
             Err(_) => Err(Unserved::Timeout),
@@ -202,6 +207,10 @@ impl Replicate for Handle {
 
 #[tonic::async_trait]
 impl Consensus for Handle {
+    fn is_handing_over(&self) -> bool {
+        self.leadership.is_handing_over()
+    }
+
     async fn propose(&self, command: Command) -> Result<Applied, Unserved> {
         self.propose_traced(command, &Trace::default()).await
     }

@@ -115,9 +115,15 @@ impl Opened {
     }
 
     /// Makes `member` the only member of its cluster. `urls` are its peer URLs, unless the cluster knows others.
-    pub(crate) async fn force_new_cluster(&self, member: u64, urls: Vec<String>) -> Result<(), Error> {
+    /// `mark` is called first if there are other voters.
+    pub(crate) async fn force_new_cluster(
+        &self,
+        member: u64,
+        urls: Vec<String>,
+        mark: impl FnOnce() -> std::io::Result<()>,
+    ) -> Result<(), Error> {
         let members = Members::load(&*self.engine().snapshot()).map_err(|error| Error::State(with_cause(&error)))?;
-        force::force_new_cluster(&self.log, members.roster(), member, urls).await
+        force::force_new_cluster(&self.log, members.roster(), member, urls, mark).await
     }
 }
 
@@ -180,10 +186,13 @@ pub async fn start(
 ) -> Result<Running, Error> {
     let dials = Dials::of(&outside.dial);
     let rooms = (rooms, Auth::default(), Reserve::new(&config.data_dir, 0));
-    start_with(config, membership, opened, rooms, (outside, dials), shutdown).await
+    let running = start_with(config, membership, opened, rooms, (outside, dials), shutdown).await?;
+    running.handle.settle();
+    Ok(running)
 }
 
 /// As [`start`], with the auth state that apply keeps, the disk's reserve, and separate connections for streams.
+/// The member serves no client until `Node::settle` is called.
 pub(crate) async fn start_with(
     config: &Config,
     membership: &Membership,
@@ -261,6 +270,8 @@ pub(crate) async fn start_with(
         shutdown: shutdown.clone(),
         fatal,
         deletes_end: std::sync::Mutex::default(),
+        settled: tokio::sync::SetOnce::new(),
+        wants_jump: false.into(),
     };
     let replica = Arc::new(replica);
     replica.voting.attach(&replica);

@@ -81,7 +81,7 @@ impl Stopped {
     #[must_use]
     pub fn past(&self) -> Past {
         let own = Flushed::read(&self.generations().unwrap_or_default());
-        let with_log = own.revision.unwrap_or(1).saturating_add(self.unflushed_writes());
+        let with_log = self.after_unflushed(own.revision.unwrap_or(1));
         let set_aside = self.set_aside_members();
         let earlier = set_aside.iter().map(|it| Flushed::read(&directories(&it.join("state"))));
         let all: Vec<Flushed> = std::iter::once(own).chain(earlier).collect();
@@ -121,14 +121,19 @@ impl Stopped {
         })
     }
 
-    fn unflushed_writes(&self) -> i64 {
-        let (applied, mut reader, mut count) = (self.report.applied.map(|it| it.index), LogReader::default(), 0);
+    /// The highest revision that the entries which are not in the state can make from `revision`.
+    fn after_unflushed(&self, mut revision: i64) -> i64 {
+        let applied = self.report.applied.map(|it| it.index);
+        let mut reader = LogReader::default();
         for entry in self.log().entries.values().filter(|it| Some(it.id.index) > applied) {
-            if let Ok(Content::Commands(commands)) = content(entry) {
-                let requests = reader.read(entry.id.index, commands).unwrap_or_default();
-                count += requests.iter().filter(|it| may_make_revision(it)).count() as i64;
+            let Ok(Content::Commands(commands)) = content(entry) else { continue };
+            for logged in reader.read(entry.id.index, commands).unwrap_or_default() {
+                revision = match logged {
+                    Logged::Jump { to, .. } => revision.max(to),
+                    other => revision.saturating_add(may_make_revision(&other).into()),
+                };
             }
         }
-        count
+        revision
     }
 }

@@ -76,7 +76,12 @@ impl Stopped {
     /// # Errors
     /// If it belongs to another data directory.
     pub fn require_own_log(&self) -> io::Result<()> {
-        let Some(problem) = self.report.problems.iter().find(|it| it.kind == Kind::Foreign) else { return Ok(()) };
+        let Some(problem) = self.report.problems.iter().find(|it| it.kind == Kind::Foreign) else {
+            let is_doubtful = |log: &&PathBuf| self.has_log() && !log.join(log_dir::OWNER).exists();
+            return self.wal_dir.as_ref().filter(is_doubtful).map_or(Ok(()), |log| Err(io::Error::other(format!(
+        "{0} has no file OWNER, so the log may be another member's; if it is this member's, copy {1} to {0}/OWNER, and otherwise correct --wal-dir",
+        log.display(), self.data_dir.join("member/IDENTITY").display()))));
+        };
         let advice = "correct --data-dir or --wal-dir; if the member's own log is lost, move this one away";
         Err(io::Error::other(format!("{problem}; {advice}")))
     }

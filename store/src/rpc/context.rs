@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_proto::served::etcdserverpb as pb;
+use futures::{Stream, StreamExt as _};
 use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::sync::{Mutex, Semaphore, watch};
@@ -204,6 +205,33 @@ impl Context {
     pub(super) fn for_caller<T>(&self, request: &tonic::Request<T>) -> Context {
         let caller = Credentials::of(request.metadata().as_ref(), request.extensions());
         Context { shared: Arc::clone(&self.shared), caller }
+    }
+
+    /// The same caller for a call that lasts. Its token is not looked at again, and its user's rights always are.
+    pub(super) fn lasting(&self) -> Context {
+        self.with_caller(self.extras().auth.resolve(&self.caller))
+    }
+
+    pub(super) fn with_caller(&self, caller: Credentials) -> Context {
+        Context { shared: Arc::clone(&self.shared), caller }
+    }
+
+    /// Ends `responses` with an error as soon as the caller no longer passes `check`.
+    pub(super) fn while_permitted<T, S, F>(
+        &self,
+        responses: S,
+        check: F,
+    ) -> impl Stream<Item = Result<T, Status>> + use<T, S, F>
+    where
+        S: Stream<Item = Result<T, Status>>,
+        F: Fn(&Access) -> Result<(), auth::Error>,
+    {
+        let ctx = self.lasting();
+        responses.map(move |response| {
+            let response = response?;
+            check(&ctx.access()?)?;
+            Ok(response)
+        })
     }
 
     /// On a member that is still starting, catches up before auth is taken to be off.

@@ -58,7 +58,7 @@ impl Election for ElectionService {
         &self,
         request: Request<epb::CampaignRequest>,
     ) -> Result<Response<epb::CampaignResponse>, Status> {
-        let ctx = &self.ctx.for_caller(&request);
+        let ctx = &self.ctx.for_caller(&request).lasting();
         let r = request.into_inner();
         let lease = queue::session(ctx, r.lease).await?;
         let mut waiter = Waiter::join(ctx, &r.name, lease, Some(r.value)).await?;
@@ -91,7 +91,7 @@ impl Election for ElectionService {
 
     async fn observe(&self, request: Request<epb::LeaderRequest>) -> Result<Response<Self::ObserveStream>, Status> {
         let prefix = queue::prefix(&request.get_ref().name);
-        Ok(Response::new(Observing::new(self.ctx.for_caller(&request), prefix).into_stream().boxed()))
+        Ok(Response::new(Observing::new(&self.ctx.for_caller(&request), prefix).into_stream().boxed()))
     }
 
     async fn resign(&self, request: Request<epb::ResignRequest>) -> Result<Response<epb::ResignResponse>, Status> {

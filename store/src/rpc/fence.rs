@@ -57,7 +57,7 @@ async fn serve(State(ctx): State<Context>, request: Request) -> Response {
         Method::DELETE => Some(false),
         _ => return (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET, PUT, DELETE")]).into_response(),
     };
-    // `--cors` allows every origin by default, and a web page must not be able to stop a store on its reader's machine.
+    // Whatever `--cors` allows, a web page must not be able to stop a store on its reader's machine.
     if request.headers().contains_key(header::ORIGIN) {
         return (StatusCode::FORBIDDEN, "fairlead: the fence is not served to browsers\n").into_response();
     }
@@ -92,7 +92,7 @@ async fn change(ctx: &Context, is_set: bool) -> Result<(), Status> {
     let current = ctx.members.fence().get();
     if current.is_set() != is_set {
         let nonce = ctx.rng.lock().expect("no holder of the lock panics").random();
-        let next = Fence { generation: current.generation + 1, nonce, index: 0 };
+        let next = Fence { generation: current.generation + 1, nonce, ..Fence::default() };
         // After a conflict, another request has made the same change.
         ctx.submit(Proposal::Fence(next), &Trace::default()).await?;
     }

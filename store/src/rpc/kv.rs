@@ -8,6 +8,7 @@
 pub(crate) mod request_id;
 
 use fairlead_proto::served::etcdserverpb as pb;
+use fairlead_task::SpawnBoxed as _;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use pb::kv_server::Kv;
@@ -25,6 +26,9 @@ use crate::apply::{Applied, Command, Outcome};
 use crate::mvcc::{Ranged, Spliced};
 use crate::quota;
 use crate::raft::Trace;
+
+/// The end of a read.
+type Ended = oneshot::Receiver<Result<(), ()>>;
 
 /// The service.
 #[derive(Clone)]
@@ -48,7 +52,13 @@ impl KvService {
         if r.serializable { self.ctx.joined_or_has(r.revision).await } else { self.ctx.joined().await }
     }
 
-    async fn ranged(&self, r: pb::RangeRequest, phases: &mut Phases) -> Result<Response<pb::RangeResponse>, Status> {
+    /// If the read goes on after the response has begun, `reading` gets its start and its end.
+    async fn ranged(
+        &self,
+        r: pb::RangeRequest,
+        phases: &mut Phases,
+        reading: &mut Option<(Instant, Ended)>,
+    ) -> Result<Response<pb::RangeResponse>, Status> {
         if r.serializable {
             self.ctx.reads_released().await;
         } else {
@@ -58,8 +68,11 @@ impl KvService {
         phases.enter(Phase::Read);
         let begun = Instant::now();
         let ranged = if is_large(&r) {
-            let begun = self.begin_large_range(r).await;
-            begun.and_then(|(revision, ranged, rest)| spliced::range(self.ctx.header(revision), ranged, rest))
+            self.begin_large_range(r).await.and_then(|(revision, ranged, rest)| {
+                let (rest, ended) = rest.unzip();
+                *reading = ended.map(|ended| (begun, ended));
+                spliced::range(self.ctx.header(revision), ranged, rest)
+            })
         } else {
             let answer = |(revision, ranged): (i64, Ranged)| pb::RangeResponse {
                 header: Some(self.ctx.header(revision)),
@@ -69,12 +82,17 @@ impl KvService {
             };
             self.ctx.read_range(false, r).await.map(answer).map(Response::new)
         };
-        self.ctx.durations().read(ranged.is_ok(), begun.elapsed());
+        if reading.is_none() {
+            self.ctx.durations().read(ranged.is_ok(), begun.elapsed());
+        }
         ranged
     }
 
     /// Returns as soon as the length of the response is known. The read then goes on, at its own pace and not the client's.
-    async fn begin_large_range(&self, r: pb::RangeRequest) -> Result<(i64, Spliced, Option<spliced::Rest>), Status> {
+    async fn begin_large_range(
+        &self,
+        r: pb::RangeRequest,
+    ) -> Result<(i64, Spliced, Option<(spliced::Rest, Ended)>), Status> {
         let (tell, told) = oneshot::channel();
         let read = self.ctx.read_as_caller(true, move |view, access| {
             access.read(&r.key, &r.range_end)?;
@@ -83,8 +101,9 @@ impl KvService {
                 return Ok(Some((view.revision(), ranged, None)));
             }
             let (rest, read_rest) = spliced::rest(postponed);
-            if tell.send((view.revision(), ranged, Some(rest))).is_ok() {
-                read_rest(view);
+            let (end, ended) = oneshot::channel();
+            if tell.send((view.revision(), ranged, Some((rest, ended)))).is_ok() {
+                end.send(read_rest(view)).ok();
             }
             Ok(None)
         });
@@ -111,6 +130,7 @@ impl KvService {
             Ok((view.revision(), view.txn(&r)?))
         });
         let (revision, response) = read.await?;
+        let response = whole(response, "in this transaction, ")?;
         let mvcc = &self.ctx.metrics.mvcc;
         mvcc.range_total.inc_by(response.responses.len() as u64);
         if response.responses.len() > 1 {
@@ -187,9 +207,17 @@ impl Kv for KvService {
         }
         validate::range(&r)?;
         let mut phases = Phases::start(&self.ctx, "Range", &r.key);
-        let result = call.ranged(r, &mut phases).await;
+        let mut reading = None;
+        let result = call.ranged(r, &mut phases, &mut reading).await;
         self.ctx.metrics.mvcc.range_total.inc();
-        phases.finish(&result);
+        match reading {
+            None => phases.finish(&result),
+            Some((begun, ended)) => drop(self.ctx.tasks().spawn_boxed(async move {
+                let read = ended.await.unwrap_or(Err(()));
+                call.ctx.durations().read(read.is_ok(), begun.elapsed());
+                phases.finish(&read);
+            })),
+        }
         result.map(|response| self.ctx.with_ticket(wants_ticket, response))
     }
 
@@ -207,10 +235,13 @@ impl Kv for KvService {
         }
         self.ctx.metrics.mvcc.range_total.inc();
         call.ctx.access()?.read(&r.key, &r.range_end)?;
-        if !is_natural(&r) {
-            return Ok(Response::new(range_stream::sorted(&call.ctx, r).await?.boxed()));
-        }
-        Ok(Response::new(Chunks::new(call.ctx, r).into_stream().boxed()))
+        let (ctx, key, range_end) = (call.ctx.lasting(), r.key.clone(), r.range_end.clone());
+        let chunks = if is_natural(&r) {
+            Chunks::new(ctx.clone(), r).into_stream().boxed()
+        } else {
+            range_stream::sorted(&ctx, r).await?.boxed()
+        };
+        Ok(Response::new(ctx.while_permitted(chunks, move |access| access.read(&key, &range_end)).boxed()))
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
@@ -275,9 +306,10 @@ impl Kv for KvService {
             call.write(Command::Txn(r), cost, &mut phases).await
         };
         let result = match written {
-            Ok((revision, Outcome::Txn(response))) => {
-                Ok(pb::TxnResponse { header: Some(self.ctx.header(revision)), ..response })
-            }
+            Ok((revision, Outcome::Txn(response))) => whole(
+                pb::TxnResponse { header: Some(self.ctx.header(revision)), ..response },
+                "the transaction was applied, but ",
+            ),
             Ok((_, other)) => Err(mismatched(&other)),
             Err(status) => Err(status),
         };
@@ -294,6 +326,15 @@ impl Kv for KvService {
         phases.finish(&result);
         result.map(Response::new)
     }
+}
+
+fn whole(response: pb::TxnResponse, effect: &str) -> Result<pb::TxnResponse, Status> {
+    if !crate::mvcc::is_cut(&response) {
+        return Ok(response);
+    }
+    Err(Status::resource_exhausted(format!(
+        "fairlead: {effect}the ranges return more than 16 MiB, and more than all keys take; read each key once"
+    )))
 }
 
 /// The operations of both branches: each a range, or `None` for any other kind.

@@ -139,7 +139,7 @@ impl CallLayer {
             if is_held {
                 return self.ctx.joined().await;
             }
-            self.ctx.leader_wait().wait().await;
+            self.ctx.leader_wait().wait(|| self.ctx.consensus.is_handing_over()).await;
             Ok(())
         };
         match deadline {

@@ -16,7 +16,8 @@ use crate::raft::MemberId;
 /// Election timeouts without a leader after which such a stream ends.
 const ELECTION_TIMEOUTS: u32 = 3;
 
-/// How long a missing leader is taken for a transfer, or for the election after a crash.
+const HANDOVER_POLL: Duration = Duration::from_millis(50);
+/// How long a missing leader is taken for the election after a crash.
 pub(super) const LEADER_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Holds new calls while the leader changes. A member that stays without a leader rejects them at once.
@@ -32,7 +33,7 @@ impl LeaderWait {
     }
 
     /// Returns when there is a leader, or the wait is over.
-    pub(super) async fn wait(&self) {
+    pub(super) async fn wait(&self, is_handing_over: impl Fn() -> bool) {
         let (mut leader, until) = {
             let (leader, until) = &mut *self.state.lock().expect("no holder of the lock panics");
             if leader.borrow_and_update().has_changed() {
@@ -41,7 +42,7 @@ impl LeaderWait {
             (leader.clone(), *until)
         };
         // The caller looks at the leader in either case.
-        tokio::time::timeout_at(until, leader.wait_for(Option::is_some)).await.ok();
+        has_leader_by(&mut leader, until, is_handing_over).await;
     }
 }
 
@@ -51,15 +52,35 @@ pub(super) fn leaderless(ctx: &Context, metadata: &MetadataMap) -> BoxFuture<'st
         return Box::pin(std::future::pending());
     }
     let patience = ELECTION_TIMEOUTS * ctx.limits.election_timeout;
-    Box::pin(without_leader(ctx.consensus.watch_leader(), patience))
+    Box::pin(without_leader(ctx.consensus.watch_leader(), patience, || false))
 }
 
-pub(super) async fn without_leader(mut leader: watch::Receiver<Option<MemberId>>, patience: Duration) {
+/// Waits until `until`, and beyond it during a handover. A member that stops counts as having a leader.
+async fn has_leader_by(
+    leader: &mut watch::Receiver<Option<MemberId>>,
+    mut until: Instant,
+    is_handing_over: impl Fn() -> bool,
+) -> bool {
+    while tokio::time::timeout_at(until, leader.wait_for(Option::is_some)).await.is_err() {
+        if !is_handing_over() {
+            return false;
+        }
+        until = Instant::now() + HANDOVER_POLL;
+    }
+    true
+}
+
+pub(super) async fn without_leader(
+    mut leader: watch::Receiver<Option<MemberId>>,
+    patience: Duration,
+    is_handing_over: impl Fn() -> bool,
+) {
     while leader.wait_for(Option::is_none).await.is_ok() {
-        match tokio::time::timeout(patience, leader.wait_for(Option::is_some)).await {
-            Err(_) => return,
-            Ok(Ok(_)) => {}
-            Ok(Err(_)) => break,
+        if !has_leader_by(&mut leader, Instant::now() + patience, &is_handing_over).await {
+            return;
+        }
+        if leader.has_changed().is_err() {
+            break;
         }
     }
     // The member stops, which ends its streams by itself.
@@ -78,7 +99,7 @@ mod tests {
         let calls = LeaderWait::new(leader.subscribe());
         let waited = async || {
             let start = Instant::now();
-            calls.wait().await;
+            calls.wait(|| false).await;
             start.elapsed()
         };
         assert_eq!((waited().await, waited().await), (LEADER_WAIT_MAX, Duration::ZERO));
@@ -94,7 +115,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_a_long_time_without_a_leader_counts() {
         let leader = watch::Sender::new(Some(MemberId(1)));
-        let waiting = fairlead_task::spawn(without_leader(leader.subscribe(), Duration::from_secs(3)));
+        let waiting = fairlead_task::spawn(without_leader(leader.subscribe(), Duration::from_secs(3), || false));
         leader.send_replace(None);
         sleep(Duration::from_millis(2900)).await;
         leader.send_replace(Some(MemberId(2)));

@@ -164,6 +164,8 @@ struct KeepAlive {
     requests: BoxStream<'static, Result<pb::LeaseKeepAliveRequest, Status>>,
     leaderless: BoxFuture<'static, ()>,
     overtaken: Overtaken,
+    /// A planned stop lets a stream that it has accepted read its first request.
+    is_new: bool,
 }
 
 type Renewed = Result<pb::LeaseKeepAliveResponse, Status>;
@@ -177,7 +179,7 @@ impl KeepAlive {
         requests: BoxStream<'static, Result<pb::LeaseKeepAliveRequest, Status>>,
         leaderless: BoxFuture<'static, ()>,
     ) -> KeepAlive {
-        KeepAlive { ctx: Arc::new(ctx), requests, leaderless, overtaken: Overtaken::new() }
+        KeepAlive { ctx: Arc::new(ctx), requests, leaderless, overtaken: Overtaken::new(), is_new: true }
     }
 
     fn into_stream(self) -> impl Items<Item = Result<pb::LeaseKeepAliveResponse, Status>> {
@@ -191,14 +193,16 @@ impl KeepAlive {
 
     /// The results of the next requests; empty when the client has no more requests.
     async fn next(&mut self) -> Result<Vec<Renewed>, Status> {
-        let KeepAlive { ctx, requests, leaderless, overtaken } = self;
+        let KeepAlive { ctx, requests, leaderless, overtaken, is_new } = self;
         let renewals = async {
             loop {
                 let first = tokio::select! {
                     biased;
                     Some(renewed) = overtaken.next() => return vec![renewed],
+                    () = ctx.stopping().draining.cancelled(), if !*is_new => return vec![overtaken.next().await.unwrap_or(Err(STOPPED.into()))],
                     first = requests.next(), if overtaken.len() < RENEWALS_AT_ONCE_MAX => first,
                 };
+                *is_new = false;
                 let Some(first) = first else { return overtaken.next().await.into_iter().collect() };
                 let mut batch = vec![first];
                 batch.extend(std::iter::from_fn(|| requests.next().now_or_never()?).take(RENEWALS_AT_ONCE_MAX - 1));
@@ -214,7 +218,7 @@ impl KeepAlive {
         };
         tokio::select! {
             biased;
-            () = ctx.stopping().draining.cancelled() => Err(STOPPED.into()),
+            () = ctx.shutdown.cancelled() => Err(STOPPED.into()),
             () = leaderless => Err(NO_LEADER.into()),
             results = renewals => Ok(results),
         }
@@ -229,8 +233,9 @@ async fn renew_together(
     overtaken: &mut Overtaken,
 ) -> Vec<Renewed> {
     let start = |request| {
-        let ctx = Arc::clone(ctx);
-        MaybeDone::Future(async move { renew(&ctx, request).await }.boxed())
+        // A planned stop waits for the renewals that have been read, and not for their stream.
+        let (ctx, calls) = (Arc::clone(ctx), &ctx.stopping().calls);
+        MaybeDone::Future(calls.track_future(async move { renew(&ctx, request).await }).boxed())
     };
     let mut renewals: Vec<_> = batch.into_iter().map(start).collect();
     while timeout(OVERTAKE_AFTER, join_all(&mut renewals)).await.is_err() && !ctx.consensus.is_in_large_delete() {}

@@ -42,7 +42,7 @@ impl LockService {
 #[tonic::async_trait]
 impl Lock for LockService {
     async fn lock(&self, request: Request<lockpb::LockRequest>) -> Result<Response<lockpb::LockResponse>, Status> {
-        let ctx = &self.ctx.for_caller(&request);
+        let ctx = &self.ctx.for_caller(&request).lasting();
         let r = request.into_inner();
         let lease = queue::session(ctx, r.lease).await?;
         let mut waiter = Waiter::join(ctx, &r.name, lease, None).await?;

@@ -146,7 +146,9 @@ impl Maintenance for MaintenanceService {
                 snapshot_stream::STREAMS_MAX
             ))
         })?;
-        let mut response = Response::new(snapshot_stream::open(&self.ctx, permit, format).await?.boxed());
+        let ctx = self.ctx.for_caller(&request).lasting();
+        let blobs = snapshot_stream::open(&self.ctx, permit, format).await?;
+        let mut response = Response::new(ctx.while_permitted(blobs, crate::auth::Access::administer).boxed());
         if let Some(name) = request.metadata().get(snapshot_stream::FORMAT_KEY) {
             response.metadata_mut().insert(snapshot_stream::FORMAT_KEY, name.clone());
         }

@@ -15,7 +15,7 @@ use prost::Message;
 use tonic::Status;
 
 use super::{Context, queue};
-use crate::auth::Access;
+
 use crate::watch::{Filters, KeyRange, Output, Stream};
 
 /// One observer.
@@ -25,21 +25,18 @@ pub(super) struct Observing {
     /// A watch on the leader's key, while one is known.
     leader: Option<Stream>,
     ready: VecDeque<epb::LeaderResponse>,
-    /// The observer had not passed a check with auth on when the leader was last looked up.
-    is_unchecked: bool,
 }
 
 impl Observing {
-    pub(super) fn new(ctx: Context, prefix: Bytes) -> Observing {
-        Observing { ctx, prefix, leader: None, ready: VecDeque::new(), is_unchecked: true }
+    pub(super) fn new(ctx: &Context, prefix: Bytes) -> Observing {
+        Observing { ctx: ctx.lasting(), prefix, leader: None, ready: VecDeque::new() }
     }
 
     pub(super) fn into_stream(self) -> impl Items<Item = Result<epb::LeaderResponse, Status>> {
         stream::try_unfold(self, |mut observing| async move {
             loop {
                 if let Some(response) = observing.ready.pop_front() {
-                    let is_denied = observing.is_unchecked && !observing.is_authorized();
-                    return Ok((!is_denied).then_some((response, observing)));
+                    return Ok(observing.is_authorized().then_some((response, observing)));
                 }
                 match observing.leader.take() {
                     None => match observing.find().await {
@@ -54,18 +51,12 @@ impl Observing {
     }
 
     fn is_authorized(&self) -> bool {
-        self.access().is_some()
-    }
-
-    /// The observer's access, if it may read the candidates.
-    fn access(&self) -> Option<Access> {
         let candidates = queue::first(&self.prefix);
-        self.ctx.access().ok().filter(|access| access.read(&candidates.key, &candidates.range_end).is_ok())
+        self.ctx.access().is_ok_and(|access| access.read(&candidates.key, &candidates.range_end).is_ok())
     }
 
     /// Finds the leader, or waits for one.
     async fn find(&mut self) -> Result<(), Status> {
-        self.is_unchecked = !self.access().is_some_and(|access| access.is_enforced());
         let (revision, leader) = queue::read(&self.ctx, queue::first(&self.prefix)).await?;
         let found = match leader {
             Some(leader) => Some((revision, leader)),

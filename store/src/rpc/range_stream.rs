@@ -57,7 +57,7 @@ impl Chunks {
         let large = self.began.is_none() || request.limit > keys_max;
         let (revision, ranged) = match self.began {
             None => self.ctx.read_range(large, request).await?,
-            // Later chunks are of the revision that the first one was authorized for.
+
             Some(_) => {
                 self.ctx.read(large, move |view| Ok::<_, Status>((view.revision(), view.range(&request)?))).await??
             }

@@ -271,3 +271,22 @@ async fn deadline_does_not_truncate_a_message() {
     assert_eq!(message, framed(0, &message[5..]));
     assert_eq!(pb::RangeResponse::decode(&message[5..]).unwrap().kvs.len(), 10);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_requires_a_leader_waits_for_as_long_as_a_handover_takes() {
+    use crate::rpc::leaderless::{LEADER_WAIT_MAX, LeaderWait};
+
+    for (handover, elected, waited) in [(9, 4, 4), (3, 9, 3)] {
+        let leader = tokio::sync::watch::Sender::new(None);
+        let (calls, start) = (LeaderWait::new(leader.subscribe()), tokio::time::Instant::now());
+        let call = async {
+            calls.wait(|| start.elapsed() < LEADER_WAIT_MAX * handover).await;
+            start.elapsed()
+        };
+        let election = async {
+            tokio::time::sleep(LEADER_WAIT_MAX * elected).await;
+            leader.send_replace(Some(crate::raft::MemberId(2)));
+        };
+        assert_eq!(tokio::join!(call, election).0, LEADER_WAIT_MAX * waited);
+    }
+}

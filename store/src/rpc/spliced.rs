@@ -39,15 +39,13 @@ pub(super) struct Rest {
 }
 
 /// Returns the end of a response, and the function that reads it. That never waits for the client: all its pieces fit the queue.
-pub(super) fn rest(postponed: mvcc::Postponed) -> (Rest, impl FnOnce(&mvcc::View<'_>)) {
+pub(super) fn rest(postponed: mvcc::Postponed) -> (Rest, impl FnOnce(&mvcc::View<'_>) -> Result<(), ()>) {
     let (sender, pieces) = mpsc::channel(postponed.pieces_max() + 1);
     let rest = Rest { pieces, bytes: postponed.bytes() };
     let read = move |view: &mvcc::View<'_>| {
         let mut send =
             |piece| if sender.try_send(Ok(piece)).is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) };
-        if let Err(error) = postponed.read(view, &mut send) {
-            sender.try_send(Err(error.into())).ok();
-        }
+        postponed.read(view, &mut send).map_err(|error| drop(sender.try_send(Err(error.into()))))
     };
     (rest, read)
 }

@@ -30,7 +30,7 @@ use super::Context;
 use super::fitness::TRY_ANOTHER_MEMBER;
 use super::leaderless::leaderless;
 use super::status::{NO_LEADER, STOPPED, WATCH_CANCELED};
-use crate::auth::Access;
+use crate::auth::{Credentials, Identity};
 use crate::planted::{self, Bug};
 use crate::watch::{Filters, KeyRange, Output, Refused, Spec, Stream};
 
@@ -91,8 +91,8 @@ struct Session {
     has_notified_watcher: bool,
     /// Set once the member stops: when the stream ends at the latest.
     ends_at: Option<Instant>,
-    /// Key and range end of the watchers that were created while auth was off on this member.
-    unchecked: BTreeMap<i64, (Bytes, Bytes)>,
+    /// By watcher.
+    permits: BTreeMap<i64, Permit>,
     ticks: Interval,
     leaderless: BoxFuture<'static, ()>,
     left_behind: BoxFuture<'static, ()>,
@@ -100,6 +100,14 @@ struct Session {
     ready: VecDeque<pb::WatchResponse>,
     /// What `ready` was last filled with, and when that work began.
     sending: Option<(Sending, Instant)>,
+}
+
+/// What a watcher was allowed to read.
+struct Permit {
+    key: Bytes,
+    range_end: Bytes,
+    /// With the auth revision of the last check. `None` if auth was off on this member.
+    user: Option<Identity>,
 }
 
 /// The kinds of responses that are timed apart.
@@ -135,7 +143,7 @@ impl Session {
             has_requested_progress: false,
             has_notified_watcher: false,
             ends_at: None,
-            unchecked: BTreeMap::new(),
+            permits: BTreeMap::new(),
             ticks,
             leaderless,
             ready: VecDeque::new(),
@@ -253,7 +261,7 @@ impl Session {
 
     /// A cancel without a watcher has no answer.
     fn cancel(&mut self, watch_id: i64) {
-        self.unchecked.remove(&watch_id);
+        self.permits.remove(&watch_id);
         if self.watchers.cancel(watch_id) {
             let header = Some(self.ctx.header(self.watchers.revision()));
             self.ready.push_back(pb::WatchResponse { header, watch_id, canceled: true, ..Default::default() });
@@ -264,8 +272,8 @@ impl Session {
         if r.start_revision < 0 {
             return self.refused(Refused::NegativeStart.to_string());
         }
-        let unchecked = match self.authorize(&r.key, &r.range_end) {
-            Ok(access) => (!access.is_enforced()).then(|| (r.key.clone(), r.range_end.clone())),
+        let permit = match authorize(&self.ctx, &r.key, &r.range_end) {
+            Ok(user) => Permit { key: r.key.clone(), range_end: r.range_end.clone(), user },
             Err(reason) => return self.refused(reason),
         };
         let Some(range) = KeyRange::from_wire(r.key, r.range_end) else { return self.refused(EMPTY_RANGE.to_owned()) };
@@ -281,7 +289,7 @@ impl Session {
         match self.watchers.create(r.watch_id, spec) {
             Ok(made) => {
                 self.has_notified_watcher |= r.progress_notify;
-                self.unchecked.extend(unchecked.map(|range| (made.watch_id, range)));
+                self.permits.insert(made.watch_id, permit);
                 let header = Some(self.ctx.header(made.revision));
                 pb::WatchResponse { header, watch_id: made.watch_id, created: true, ..Default::default() }
             }
@@ -289,25 +297,30 @@ impl Session {
         }
     }
 
-    /// Authorizes the watcher of `output` if auth has been enabled since it was created. Cancels it and returns `false` if
-    /// it is denied.
+    /// Authorizes the watcher of `output` again if auth has changed. Cancels it and returns `false` if it is denied.
     fn authorize_late(&mut self, output: &Output) -> bool {
         let watch_id = match output {
             Output::Events(delivery) if self.ctx.extras().auth.is_enabled() => delivery.watch_id(),
             Output::Events(_) | Output::Progress { .. } => return true,
             Output::Compacted { watch_id, .. } => {
-                self.unchecked.remove(watch_id);
+                self.permits.remove(watch_id);
                 return true;
             }
         };
-        let Some(range) = self.unchecked.remove(&watch_id) else { return true };
-        let cancel_reason = match self.authorize(&range.0, &range.1) {
-            Ok(access) => {
-                self.unchecked.extend((!access.is_enforced()).then_some((watch_id, range)));
+        let Some(Permit { key, range_end, user }) = self.permits.get_mut(&watch_id) else { return true };
+        if user.as_ref().is_some_and(|it| it.revision == self.ctx.extras().auth.revision()) {
+            return true;
+        }
+        // A token expires under a healthy watch, so it counts only until its user is known.
+        let ctx = user.clone().map_or_else(|| self.ctx.clone(), |it| self.ctx.with_caller(Credentials::of_user(it)));
+        let cancel_reason = match authorize(&ctx, key, range_end) {
+            Ok(checked) => {
+                *user = checked.or(user.take());
                 return true;
             }
             Err(reason) => reason,
         };
+        self.permits.remove(&watch_id);
         self.watchers.cancel(watch_id);
         let header = Some(self.ctx.header(self.watchers.revision()));
         self.ready.push_back(pb::WatchResponse {
@@ -318,18 +331,6 @@ impl Session {
             ..Default::default()
         });
         false
-    }
-
-    /// The access that lets the client watch a range. A denial is in Go's rendering of a status, which etcd's client matches to
-    /// renew its token.
-    fn authorize(&self, key: &[u8], range_end: &[u8]) -> Result<Access, String> {
-        // An empty key stands for the smallest one.
-        let key = if key.is_empty() { b"\0" } else { key };
-        let permitted = self.ctx.access().and_then(|access| access.read(key, range_end).map(|()| access));
-        permitted.map_err(|error| {
-            let status = Status::from(error);
-            format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
-        })
     }
 
     /// A watcher that was not made is told as created and canceled in one, and the stream goes on.
@@ -372,6 +373,18 @@ impl Session {
         }
         Ok(())
     }
+}
+
+/// The user as whom the client may watch a range, while auth is on. A denial is in Go's rendering of a status, which etcd's
+/// client matches to renew its token.
+fn authorize(ctx: &Context, key: &[u8], range_end: &[u8]) -> Result<Option<Identity>, String> {
+    // An empty key stands for the smallest one.
+    let key = if key.is_empty() { b"\0" } else { key };
+    let permitted = ctx.access().and_then(|access| access.read(key, range_end).map(|()| access.into_identity()));
+    permitted.map_err(|error| {
+        let status = Status::from(error);
+        format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
+    })
 }
 
 /// Cuts a response of `bytes_max` or more between events; all pieces but the last are marked.

@@ -12,17 +12,12 @@ use tokio::time::Instant;
 
 use crate::backup::Settings;
 use crate::backup::directory::{Backup, Directory};
+use crate::backup::early::early_gap;
 use crate::rpc::Context;
 use crate::simulated;
 
 /// The longest wait after a failure.
 const RETRY_MAX: Duration = Duration::from_secs(5 * 60);
-
-/// From the backup of an empty store to that of its first keys.
-const FIRST_DATA_GAP: Duration = Duration::from_secs(5);
-
-/// The shortest time between later backups that come before their interval.
-const EARLY_GAP_MIN: Duration = Duration::from_secs(60);
 
 /// How often the revision is compared with the newest backup's, once an early backup is allowed.
 const CHANGE_POLL: Duration = Duration::from_secs(1);
@@ -59,10 +54,16 @@ impl Metrics {
 }
 
 /// Runs until the member stops.
-pub(crate) async fn run(ctx: Context, data_dir: PathBuf, incarnation: u64) {
+pub(crate) async fn run(ctx: Context, data_dir: PathBuf, incarnation: u64, founders: Option<Vec<u64>>) {
     let settings = &ctx.extras().options.backup;
     let Some(path) = settings.directory.clone() else { return };
-    let directory = Directory::open(path, data_dir, ctx.consensus.status().member, incarnation);
+    let member = ctx.consensus.status().member;
+    if let Some(founders) = founders {
+        let path = path.clone();
+        // A directory that fails shows at the first backup.
+        drop(crate::archive::detached(move || crate::backup::directory::note_alias(&path, &founders, member)));
+    }
+    let directory = Directory::open(path, data_dir, member, incarnation);
     match Metrics::register(ctx.metrics.registry()) {
         Ok(metrics) => drop(ctx.shutdown.run_until_cancelled(repeat(&ctx, settings, &directory, &metrics)).await),
         Err(error) => tracing::error!(target: "backup", %error, "cannot register the metrics; no backups are written"),
@@ -116,11 +117,6 @@ async fn repeat(ctx: &Context, settings: &Settings, directory: &Directory, metri
 /// backup, so it doubles with each one, and at least a second per MiB, so that a large store is not copied over and over.
 fn gap(newest: &Backup, first_data: Option<u64>) -> Duration {
     early_gap(newest.revision, newest.bytes, first_data.map_or(0, |first| newest.time.abs_diff(first)))
-}
-
-/// [`gap`] for a backup of this revision and size, when the data was `data_age` seconds old.
-pub(crate) fn early_gap(revision: i64, bytes: u64, data_age: u64) -> Duration {
-    if revision <= 1 { FIRST_DATA_GAP } else { Duration::from_secs(data_age.max(bytes >> 20)).max(EARLY_GAP_MIN) }
 }
 
 /// Resolves once the [`gap`] has passed and the store differs from `newest`.

@@ -3,3 +3,4 @@
 pub(crate) mod announce;
 pub(crate) mod backup;
 pub(crate) mod corruption;
+pub(crate) mod settle;

@@ -23,6 +23,7 @@ use super::index::{Index, Matched};
 use super::pass::{Found, Pass, Read};
 use super::pipe::Pipe;
 use super::recent::{HandOver, Recent};
+use super::source::Source;
 use super::stats::Stats;
 use super::watcher::{Place, Spec, Watcher};
 use crate::planted::{self, Bug};
@@ -163,7 +164,8 @@ impl Groups {
 
     fn published_to_all_but(&mut self, chunk: &[Recorded], refused: Vec<(WatcherId, Addressed)>) {
         for recorded in chunk {
-            assert_eq!(recorded.revision, self.published + 1, "a published revision follows the one before");
+            let is_jump = recorded.cells.is_empty() && recorded.revision > self.published;
+            assert!(is_jump || recorded.revision == self.published + 1, "a published revision follows the one before");
             self.published = recorded.revision;
         }
         let through = self.published;
@@ -174,6 +176,16 @@ impl Groups {
             self.victimise(id, Some(output));
         }
         self.recent.remember(chunk, &self.config);
+    }
+
+    /// Ends the watchers that wait for a revision which a jump has skipped. Call before anything after the jump is published.
+    pub(super) fn end_skipped(&mut self, source: &dyn Source) {
+        for (id, spec) in self.audience() {
+            if let Some(end) = source.jump_over(spec.start_revision) {
+                self.synced.remove(&spec.range, spec.filters, id);
+                self.end_compacted(id, end);
+            }
+        }
     }
 
     /// The engine now holds everything up to `revision`, from elsewhere: synced watchers read what they missed.

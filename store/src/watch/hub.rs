@@ -55,6 +55,10 @@ impl Hub {
     /// # Panics
     /// Where a revision is left out or repeated: somebody would miss it.
     pub fn publish(&self, revisions: Vec<RevisionEvents>) {
+        // Only the end of a jump has no events.
+        if revisions.iter().any(|revision| revision.events.is_empty()) {
+            self.groups().end_skipped(&*self.shared.source);
+        }
         let recorded: Vec<Recorded> = revisions.into_iter().map(Recorded::from).collect();
         let mut rest = &recorded[..];
         while !rest.is_empty() {
@@ -79,7 +83,10 @@ impl Hub {
 
     /// The engine now holds everything up to `revision`, from a snapshot: every watcher catches up from its own next one.
     pub fn rebase(&self, revision: i64) {
-        self.with_groups(|groups| groups.rebase(revision));
+        self.with_groups(|groups| {
+            groups.end_skipped(&*self.shared.source);
+            groups.rebase(revision);
+        });
     }
 
     /// A new stream, with no watchers yet.

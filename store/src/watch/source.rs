@@ -27,6 +27,12 @@ pub trait Source: Send + Sync + 'static {
     /// The compact revision. Does not block.
     fn compact_revision(&self) -> i64;
 
+    /// Where a watch can begin, if one from `start` would miss events: a jump has skipped it, or an import lacks its deletes.
+    /// Does not block.
+    fn jump_over(&self, _start: i64) -> Option<i64> {
+        None
+    }
+
     /// Whole revisions from `from` on, in order: at least one if there is one, then as many as fit both bounds.
     ///
     /// # Errors

@@ -67,9 +67,13 @@ impl Stream {
             chosen if self.watchers.contains_key(&chosen) => return Err(Refused::DuplicateId),
             chosen => chosen,
         };
-        let (committed, compacted) = (self.hub.source().revision(), self.hub.source().compact_revision());
-        let (id, revision) =
-            self.hub.with_groups(|groups| groups.create(self.id, watch_id, spec, committed, compacted));
+        let source = self.hub.source();
+        let (id, revision) = self.hub.with_groups(|groups| {
+            // Under the lock, so that the watcher either sees a jump here, or is ended when that is published.
+            let committed = source.revision();
+            let compacted = source.compact_revision().max(source.jump_over(spec.start_revision).unwrap_or(-1));
+            groups.create(self.id, watch_id, spec, committed, compacted)
+        });
         self.watchers.insert(watch_id, id);
         self.creations += 1;
         Ok(Created { watch_id, revision })

@@ -13,7 +13,7 @@ mod subject;
 pub use authority::{Authority, Pair, generate_key, public_key, unix_time};
 pub use directory::{Directory, Entry, MEMBER_NAME};
 pub use kubeconfig::{Credentials, kubeconfig};
-pub use subject::Subject;
+pub use subject::{NO_MEMBER_URI, Subject};
 
 /// One day.
 pub const DAY: std::time::Duration = std::time::Duration::from_secs(86_400);

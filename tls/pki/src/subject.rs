@@ -3,10 +3,13 @@
 use std::net::IpAddr;
 
 use fairlead_tls::Certificate;
-use rcgen::{CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyUsagePurpose};
+use rcgen::{CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyUsagePurpose, SanType};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::{During as _, Error};
+
+/// The alternative name in a certificate that must not pass for a member's.
+pub const NO_MEMBER_URI: &str = "urn:fairlead:client";
 
 /// The names and purposes of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,13 +20,27 @@ pub struct Subject {
     pub(crate) hosts: Vec<String>,
     pub(crate) is_server: bool,
     is_client: bool,
+    is_no_member: bool,
 }
 
 impl Subject {
     /// A client. The user is the common name, and the group the organization.
     pub fn client(user: &str, group: Option<&str>) -> Subject {
         let group = group.map(str::to_owned);
-        Subject { name: user.to_owned(), group, hosts: Vec::new(), is_server: false, is_client: true }
+        Subject {
+            name: user.to_owned(),
+            group,
+            hosts: Vec::new(),
+            is_server: false,
+            is_client: true,
+            is_no_member: false,
+        }
+    }
+
+    /// Marks a client of the store, so that the members' peer ports reject it.
+    #[must_use]
+    pub fn as_no_member(self) -> Subject {
+        Subject { is_no_member: true, ..self }
     }
 
     /// A server at these DNS names and IP addresses.
@@ -54,7 +71,8 @@ impl Subject {
         let hosts: Vec<_> = certificate.dns_names().iter().cloned().chain(addresses).collect();
         let client =
             Subject::client(certificate.common_name(), certificate.organizations().first().map(String::as_str));
-        Subject { is_server, is_client, ..client }.with_hosts(&hosts)
+        let is_no_member = certificate.uris().iter().any(|uri| uri == NO_MEMBER_URI);
+        Subject { is_server, is_client, is_no_member, ..client }.with_hosts(&hosts)
     }
 
     pub(crate) fn parameters(&self) -> Result<CertificateParams, Error> {
@@ -65,6 +83,11 @@ impl Subject {
             return Err(Error("a certificate needs a name, and a server's needs a host".to_owned()));
         }
         let mut parameters = CertificateParams::new(self.hosts.clone()).during("encode the host names")?;
+        if self.is_no_member {
+            parameters
+                .subject_alt_names
+                .push(SanType::URI(NO_MEMBER_URI.try_into().during("encode the mark of a client")?));
+        }
         parameters.distinguished_name = DistinguishedName::new();
         if let Some(group) = &self.group {
             parameters.distinguished_name.push(DnType::OrganizationName, group);

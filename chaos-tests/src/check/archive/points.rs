@@ -13,7 +13,7 @@ use crate::check::verdict::Findings;
 use crate::history::admin::register;
 use crate::history::archive::{BUMPED_FROM, LEASES, POINT, Point};
 use crate::history::{Answer, MemberStep, Range, Request};
-use crate::model::log_facts::{LeaseLife, LogFacts};
+use crate::model::log_facts::LogFacts;
 
 /// Returns what was compared, or as an error what the run has not exercised.
 pub(super) fn check(
@@ -26,7 +26,7 @@ pub(super) fn check(
     let (mut revisions, mut times) = (BTreeSet::new(), 0);
     for id in evidence.registers.under(POINT).filter_map(|(id, _)| id.parse::<u64>().ok()) {
         let (noted_at, point) = noted(evidence, &register(POINT, id)).ok_or("a point cannot be read")?;
-        let restored = Restored { evidence, id, leases: &facts.leases };
+        let restored = Restored { evidence, id, facts: &facts };
         let ended = restored.steps().rfind(|(_, step)| matches!(step, MemberStep::Ended { .. }));
         let (ended, _) = ended.ok_or_else(|| format!("the restore with {point} did not finish"))?;
         findings.judged();
@@ -60,7 +60,7 @@ fn allowed(evidence: &Evidence<'_>, point: &Point) -> RangeInclusive<i64> {
 struct Restored<'e> {
     evidence: &'e Evidence<'e>,
     id: u64,
-    leases: &'e [LeaseLife],
+    facts: &'e LogFacts,
 }
 
 impl Restored<'_> {
@@ -92,9 +92,10 @@ impl Restored<'_> {
         let request = Request::Range(Range { revision: 0, ..range.clone() });
         let compare = |revision| self.keys(&request, &response.answer, revision).and_then(|()| self.leases(revision));
         let (first, last) = (*allowed.start(), *allowed.end());
+        let mut later = self.facts.revisions.range(first + 1..).copied().take_while(|revision| *revision <= last);
         match compare(first) {
             Err(how) if first == last => Err(format!("differs from the history at revision {first}: {how}")),
-            Err(how) if allowed.skip(1).all(|revision| compare(revision).is_err()) => {
+            Err(how) if later.all(|revision| compare(revision).is_err()) => {
                 Err(format!("differs from the history at revisions {first} to {last}; at the first: {how}"))
             }
             _ => Ok(()),
@@ -112,14 +113,19 @@ impl Restored<'_> {
         let listed = noted::<BTreeMap<i64, i64>>(self.evidence, &register(LEASES, self.id));
         let (listed_at, listed) = listed.ok_or("its leases were not listed")?;
         for (id, ttl) in &listed {
-            if !self.leases.iter().any(|life| (life.id, life.ttl) == (*id, *ttl) && life.during.contains(&revision)) {
+            if !self
+                .facts
+                .leases
+                .iter()
+                .any(|life| (life.id, life.ttl) == (*id, *ttl) && life.during.contains(&revision))
+            {
                 return Err(format!("it has lease {id} with a TTL of {ttl} s, which did not exist then"));
             }
         }
         // A lease may expire on the restored member, a full TTL after its start.
         let started = self.steps().next().map_or(listed_at, |(mark, _)| mark);
         let seconds = (listed_at.at.saturating_sub(started.at) / 1_000_000_000) as i64;
-        let mut due = self.leases.iter().filter(|life| life.throughout.contains(&revision) && life.ttl > seconds);
+        let mut due = self.facts.leases.iter().filter(|life| life.throughout.contains(&revision) && life.ttl > seconds);
         due.find(|life| !listed.contains_key(&life.id))
             .map_or(Ok(()), |life| Err(format!("it lacks lease {}", life.id)))
     }

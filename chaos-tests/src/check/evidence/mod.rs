@@ -147,6 +147,7 @@ impl<'h> Evidence<'h> {
         }
         let before = self.compactions.partition_point(|(asked, _)| *asked <= at);
         self.compactions[..before].last().is_some_and(|(_, highest)| *highest > revision)
+            || self.settled.store.skips(revision)
     }
 
     /// When a phase began.

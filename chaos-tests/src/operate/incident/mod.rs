@@ -96,6 +96,7 @@ pub(super) async fn play(
     match incident {
         Incident::DamagedFile { file, damage } => damage::play(&script, file, damage).await,
         Incident::Rollback => rollback::play(&script).await,
+        Incident::HiddenRollback => rollback::hidden(&script).await,
         Incident::Dialling { leader, inbound } => majority::dialling(&script, leader, inbound).await,
         Incident::SlowSyncs { restart, .. } => majority::slow_syncs(&script, delay, restart).await,
         Incident::SlowSnapshot => snapshot::play(&script).await,

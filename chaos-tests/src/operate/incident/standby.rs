@@ -14,7 +14,8 @@ use super::{START_TAKES, Script, until_ok};
 use crate::fault::figures;
 use crate::history::incident::{KEYS, KEYS_END, PROMOTED, PROMOTED_MEMBER, Promoted};
 use crate::history::{Figures, Range, Request};
-use crate::operate::call::{RETRY_AFTER, note_json};
+use crate::operate::call::{RETRY_AFTER, connect, note_json};
+use crate::traffic::etcd::backup::oldest_revision;
 use crate::traffic::etcd::{Seat, Session, Stage};
 
 /// Puts that the learner gets, and as many that it misses.
@@ -62,17 +63,20 @@ async fn promote(script: &Script<'_>, learner: usize, served: i64) -> Result<Pro
         let digits = printed.split_once(before).and_then(|(_, rest)| rest.split(',').next()?.parse::<i64>().ok());
         digits.with_context(|| format!("the command printed no revisions: {printed}"))
     };
-    let promoted = Promoted { served, kept: number("has revision ")?, bumped: number(" is now ")? };
+    let kept = number("has revision ")?;
     script.hosts.try_start(learner).await?;
 
     let (seat, within) = (Seat::at(PROMOTED_MEMBER, script.seat(learner).url.clone()), START_TAKES + script.elections);
-    let mut session = Session::open(&script.operator.recorder, &[seat], 0, true, script.request_timeout)?;
+    let mut session =
+        Session::open(&script.operator.recorder, std::slice::from_ref(&seat), 0, true, script.request_timeout)?;
     let read = |key: &str, end: &str, revision| {
         Request::Range(Range { key: key.to_owned(), end: Some(end.to_owned()), revision, ..Range::default() })
     };
-    let first = until_ok(&mut session, || read("\0", "\0", promoted.bumped));
-    timeout(within, first).await.context("it did not serve after its promotion")?;
-    session.ask(read(KEYS, KEYS_END, promoted.kept)).await;
+    let newest = until_ok(&mut session, || read(KEYS, KEYS_END, 0));
+    let newest = timeout(within, newest).await.context("it did not serve after its promotion")?.revision;
+    let promoted = Promoted { served, kept, bumped: oldest_revision(connect(&seat)?, kept + 1, newest).await };
+    session.ask(read("\0", "\0", promoted.bumped)).await;
+    session.ask(read(KEYS, KEYS_END, kept + 1)).await;
     serve_for(script, &mut session, Duration::ZERO).await.context("it took no write after its promotion")?;
 
     script.recover(&script.voters, "after the old site's return").await?;

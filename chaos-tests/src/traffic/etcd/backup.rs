@@ -128,7 +128,7 @@ pub(crate) async fn read_back(recorder: &Arc<Recorder>, seat: &Seat, saved: &Sav
         Request::Range(Range { key, end, revision, limit: KEYS_MAX, ..Range::default() })
     };
     session.ask(read("\0", revision)).await;
-    let oldest = oldest_revision(seat.channel(ConnectOptions::default())?, revision).await;
+    let oldest = oldest_revision(seat.channel(ConnectOptions::default())?, 1, revision).await;
     for past in [oldest, oldest.midpoint(revision), (revision - 1).max(oldest)] {
         session.ask(read(BALLAST, past)).await;
     }
@@ -140,7 +140,7 @@ pub(crate) async fn read_back(recorder: &Arc<Recorder>, seat: &Seat, saved: &Sav
     Ok(())
 }
 
-/// Records the leases of a member that was restored with a bump, and its keys at the oldest revision that it serves.
+/// Records the leases of a member that was restored from an archive, and its keys at the end of its jump.
 /// Later revisions lack the keys of leases that have expired since.
 ///
 /// # Errors
@@ -150,7 +150,7 @@ pub(crate) async fn read_bumped(recorder: &Arc<Recorder>, seat: &Seat) -> anyhow
     let listed = timeout(RESTORED_TIMEOUT, leases(channel.clone())).await;
     let (newest, leases) = listed.context("list the leases")?.context("list the leases")?;
     note_json(recorder, register(LEASES, seat.member), &leases);
-    let (key, end, revision) = ("\0".to_owned(), Some("\0".to_owned()), oldest_revision(channel, newest).await);
+    let (key, end, revision) = ("\0".to_owned(), Some("\0".to_owned()), oldest_revision(channel, 1, newest).await);
     let mut session = Session::open(recorder, std::slice::from_ref(seat), 0, true, RESTORED_TIMEOUT)?;
     session.ask(Request::Range(Range { key, end, revision, limit: KEYS_MAX, ..Range::default() })).await;
     Ok(())
@@ -167,10 +167,10 @@ async fn leases(channel: Channel) -> Result<(i64, BTreeMap<i64, i64>), tonic::St
     Ok((listed.header.unwrap_or_default().revision, leases))
 }
 
-/// The oldest revision up to `newest` that is not compacted, by bisection.
-async fn oldest_revision(channel: Channel, newest: i64) -> i64 {
+/// The oldest revision from `first` to `newest` after which none is compacted or skipped, by bisection.
+pub(crate) async fn oldest_revision(channel: Channel, first: i64, newest: i64) -> i64 {
     let mut kv = KvClient::<Channel>::new(channel);
-    let (mut low, mut high) = (1, newest.max(1));
+    let (mut low, mut high) = (first, newest.max(first));
     while low < high {
         let revision = low.midpoint(high);
         let request = pb::RangeRequest { key: "r/0".into(), revision, serializable: true, ..Default::default() };

@@ -58,6 +58,7 @@ fn sample(flag: &table::Flag) -> &'static str {
         "bcrypt-cost" | "distributed-tracing-sampling-rate" => "5",
         "archive-key-file" => "tests/fixtures/archive.pub",
         "cors" => "https://a.test",
+        "v2-deprecation" => "write-only-drop-data",
         "distributed-tracing-address" => "a.test:1",
         "log-rotation-config-json" => r#"{"maxsize":7}"#,
         "election-timeout" => "2000",

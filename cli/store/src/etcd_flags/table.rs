@@ -302,7 +302,7 @@ pub(crate) const SECURITY: &[Flag] = &[
     f("cipher-suites", List, "", Full, "allowed TLS 1.2 cipher suites (default: all supported)"),
     f("tls-min-version", Text, "TLS1.2", Full, "minimum TLS version: TLS1.2 or TLS1.3"),
     f("tls-max-version", Text, "", Full, "maximum TLS version: TLS1.2 or TLS1.3 (default: the newest)"),
-    f("cors", List, "*", Full, "origins allowed by CORS"),
+    f("cors", List, "", Full, "origins from which web pages may send requests; * allows all"),
     f("host-whitelist", List, "*", Full, "Host headers accepted in HTTP requests without TLS"),
 ];
 
@@ -394,7 +394,13 @@ pub(crate) const DISCOVERY: &[Flag] = &[
 const OLD: &[Flag] = &[
     f("enable-v2", Bool, "false", NO_V2, "serve the v2 API"),
     f("experimental-enable-v2v3", Text, "", NO_V2, "prefix under which v3 keys emulate the v2 API"),
-    f("v2-deprecation", Text, "write-only", NO_V2, "deprecation stage of the v2 API"),
+    f(
+        "v2-deprecation",
+        Text,
+        "write-only",
+        Full,
+        "write-only-drop-data lets the import of etcd's data leave out keys of the v2 API",
+    ),
     f("proxy", Text, "off", NO_V2, "v2 proxy mode"),
     f("proxy-failure-wait", Uint, "5000", NO_V2, "v2 proxy"),
     f("proxy-refresh-interval", Uint, "30000", NO_V2, "v2 proxy"),

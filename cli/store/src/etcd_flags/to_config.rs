@@ -66,6 +66,7 @@ impl Settings {
             },
             quota_backend_bytes: self.read("quota-backend-bytes", value::bytes)?,
             auto_compaction: self.auto_compaction()?,
+            drops_v2_keys: self.text("v2-deprecation") == "write-only-drop-data",
             compaction_batch_limit: self.small("compaction-batch-limit", value::integer)?,
             compaction_sleep_interval: self.time("compaction-sleep-interval")?,
             watch_progress_notify_interval: self.time("watch-progress-notify-interval")?,

@@ -76,7 +76,7 @@ fn perform(args: &Args) -> anyhow::Result<u8> {
             vec![directory.issue(name, &Subject::peer(MEMBER_NAME, hosts), lifetime(name))]
         }
         Command::Client { name, user, group } => {
-            let subject = Subject::client(user.as_ref().unwrap_or(name), group.as_deref());
+            let subject = Subject::client(user.as_ref().unwrap_or(name), group.as_deref()).as_no_member();
             vec![directory.issue(name, &subject, lifetime(name))]
         }
         Command::Renew { names, hosts } => {

@@ -192,12 +192,15 @@ async fn a_backup_becomes_a_new_cluster_with_the_same_keys_and_revisions() -> an
     for member in restored.members() {
         member.ready().await?;
     }
+    let mut jumped = 0;
     for url in restored.client_urls() {
-        assert_eq!(all(&url).await?, saved, "{url}");
-        assert_eq!(hash(&url).await?, hashed, "{url}");
+        let (keys, revision) = all(&url).await?;
+        assert!(keys == saved.0 && revision > saved.1 + 1_000_000_000, "{url}: {revision}");
+        jumped = revision;
+        assert_eq!(hash(&url).await?, (hashed.0, revision), "{url}");
     }
     let next = put(&mut KvClient::new(connect(&restored.client_urls()[1]).await?), "k/new".to_owned()).await?;
-    assert_eq!(next, saved.1 + 1, "revisions go on");
+    assert_eq!(next, jumped + 1, "revisions go on");
     for member in restored.members() {
         member.restart().await?;
     }

@@ -114,9 +114,25 @@ pub(crate) async fn leases(client: &etcd::Client) -> Vec<String> {
     found
 }
 
+/// The store's revision, or the one before its jump if nothing has changed since.
+pub(crate) async fn revision_before_jump(client: &etcd::Client, compact_revision: i64) -> i64 {
+    let newest = client.range(etcd::kv::key("/")).await.unwrap().header.unwrap().revision;
+    let (mut low, mut high) = (compact_revision.max(1), newest - 1);
+    if low > high || keys(client, high).await.is_ok() {
+        return newest;
+    }
+    while low + 1 < high {
+        let middle = low.midpoint(high);
+        if keys(client, middle).await.is_ok() { low = middle } else { high = middle }
+    }
+    assert_eq!(keys(client, low).await.unwrap(), keys(client, newest).await.unwrap());
+    low
+}
+
 pub(crate) async fn state(client: &etcd::Client) -> State {
-    let revision = client.range(etcd::kv::key("/")).await.unwrap().header.unwrap().revision;
+    client.range(etcd::kv::key("/")).await.unwrap();
     let pb::HashKvResponse { hash, compact_revision, .. } = client.hash_kv(0).await.unwrap();
+    let revision = revision_before_jump(client, compact_revision).await;
     let mut by_revision = BTreeMap::new();
     for at in compact_revision..=revision {
         by_revision.insert(at, keys(client, at).await.unwrap());

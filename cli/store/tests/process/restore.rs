@@ -64,8 +64,7 @@ async fn bumped_restore_keeps_keys_and_leases_and_ends_old_watches() {
     assert_eq!(keys(&client, bumped).await.unwrap(), expected.keys[&expected.revision]);
     assert_eq!(leases(&client).await, expected.leases);
     assert!(matches!(events(&client, expected.revision + 100, bumped).await, Err(etcd::Error::Compacted { .. })));
-    client.put(etcd::kv::put("/new", "1")).await.unwrap();
-    let next = bumped + 1;
+    let next = client.put(etcd::kv::put("/new", "1")).await.unwrap().header.unwrap().revision;
     let event = format!("put /new=1 created {next} modified {next} version 1 lease 0");
     assert_eq!(events(&client, bumped, next).await.unwrap(), [event]);
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fairlead_tls::client::{Trust, client_config};
 use futures::stream;
-use http::header::CONTENT_LENGTH;
+use http::header::{CONTENT_LENGTH, HeaderValue, IF_NONE_MATCH};
 use http::{Method, StatusCode, Uri};
 use http_body_util::{BodyExt, StreamBody};
 use object_store::ClientOptions;
@@ -55,6 +55,8 @@ pub(super) struct Transport {
     stall_max: Duration,
     /// Whether the user has chosen the limit.
     is_stall_max_set: bool,
+    /// Whether each POST is sent with `If-None-Match: *`.
+    keeps_existing: bool,
 }
 
 impl Transport {
@@ -86,12 +88,18 @@ impl Transport {
             proxy_excludes: settings.proxy_excludes.as_str().into(),
             stall_max,
             is_stall_max_set: settings.sets_stall_max(),
+            keeps_existing: false,
         })
     }
 
     /// A copy that shares the connections.
     pub(super) fn with_stall_limit(&self, limit: Duration) -> Transport {
         Transport { stall_max: if self.is_stall_max_set { limit.min(self.stall_max) } else { limit }, ..self.clone() }
+    }
+
+    /// A copy for the completion of a multipart upload that must not replace an object. `object_store` has no call for that.
+    pub(super) fn keeping_existing(&self) -> Transport {
+        Transport { keeps_existing: true, ..self.clone() }
     }
 
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
@@ -102,6 +110,9 @@ impl Transport {
         let is_direct = is_local || is_excluded(&self.proxy_excludes, &head.uri);
         let client = if is_direct { &self.without_proxy } else { &self.client };
         let progress = Arc::new(Notify::new());
+        if self.keeps_existing && head.method == Method::POST {
+            head.headers.insert(IF_NONE_MATCH, HeaderValue::from_static("*"));
+        }
         let mut request = client.request(head.method.clone(), head.uri.to_string());
         if matches!(head.method, Method::PUT | Method::POST) {
             let bytes = body.collect().await?.to_bytes();

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use object_store::multipart::MultipartStore;
 use object_store::path::Path;
-use object_store::{MultipartId, ObjectStore, ObjectStoreExt, PutMode};
+use object_store::{MultipartId, ObjectStore, ObjectStoreExt, PutMode, PutResult};
 use tokio::time::timeout;
 
 use super::failure::Retry;
@@ -80,6 +80,16 @@ impl Sink for Comparison<'_> {
     }
 }
 
+/// Takes the result of a write with `If-None-Match`. Returns whether the server has no conditional writes.
+fn is_unsupported(result: object_store::Result<PutResult>) -> Result<bool, Failure> {
+    let Err(failure) = result.map_err(Failure::from) else { return Ok(false) };
+    match failure.status {
+        Some(StatusCode::PRECONDITION_FAILED | StatusCode::NOT_MODIFIED) => Err(already_exists().into()),
+        Some(StatusCode::NOT_IMPLEMENTED | StatusCode::BAD_REQUEST) if !failure.is_outage() => Ok(true),
+        _ => Err(failure),
+    }
+}
+
 impl Bucket {
     pub(super) fn write(&self, key: &Path, content: &Content, existing: Existing) -> io::Result<()> {
         if content.bytes() > PART_BYTES {
@@ -99,15 +109,7 @@ impl Bucket {
 
     async fn create(&self, key: &Path, bytes: Bytes) -> Result<(), Failure> {
         let result = self.store.put_opts(key, bytes.clone().into(), PutMode::Create.into()).await;
-        let Err(failure) = result.map_err(Failure::from) else { return Ok(()) };
-        match failure.status {
-            Some(StatusCode::PRECONDITION_FAILED | StatusCode::NOT_MODIFIED) => Err(already_exists().into()),
-            // The server has no conditional writes.
-            Some(StatusCode::NOT_IMPLEMENTED | StatusCode::BAD_REQUEST) if !failure.is_outage() => {
-                self.replace(key, bytes).await
-            }
-            _ => Err(failure),
-        }
+        if is_unsupported(result)? { self.replace(key, bytes).await } else { Ok(()) }
     }
 
     fn write_in_parts(&self, key: &Path, content: &Content, existing: Existing) -> io::Result<()> {
@@ -133,8 +135,15 @@ impl Bucket {
             parts
                 .push(self.request(|| async { Ok(self.store.put_part(key, id, index, bytes.clone().into()).await?) })?);
         }
+        let conditional =
+            self.shared.builder.clone().with_http_connector(self.shared.transport.keeping_existing()).build();
+        let conditional = conditional.map_err(io::Error::other)?;
         self.commit(key, content, existing, || async {
-            self.store.complete_multipart(key, id, parts.clone()).await?;
+            if existing == Existing::Replace
+                || is_unsupported(conditional.complete_multipart(key, id, parts.clone()).await)?
+            {
+                self.store.complete_multipart(key, id, parts.clone()).await?;
+            }
             Ok(())
         })
     }

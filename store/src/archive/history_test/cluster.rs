@@ -189,6 +189,7 @@ impl Host for Process {
             leading: (state.leader == Some(self.index)).then_some(state.term),
             led: state.leader.map(|_| state.term),
             cluster_version: version::CURRENT,
+            cluster_id: 1,
             epoch: Some(state.epoch),
             revision: state.mvcc.revision(),
         }
@@ -209,6 +210,14 @@ impl Host for Process {
 
     fn earlier_timelines(&self) -> io::Result<Vec<String>> {
         Ok(Vec::from_iter(self.cluster.state().restored.as_ref().and_then(|it| migration::timeline_in(&it.file))))
+    }
+
+    fn origin(&self) -> io::Result<migration::Origin> {
+        Ok(migration::Origin::default())
+    }
+
+    fn uptime(&self) -> Option<(String, std::time::Duration)> {
+        Some((self.machine().disk.to_string(), self.cluster.truth.now().since(Time::default())))
     }
 
     fn own_time(&self) -> Time {

@@ -21,7 +21,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use self::cluster::{Restored, State, Truth};
 use self::site::{Ground, Site};
-use super::{Keys, Point, Time, bump, envelope};
+use super::{Keys, Point, Time, envelope};
 use crate::planted::{NamedBug, any_on_this_thread};
 use crate::simulated;
 
@@ -160,10 +160,8 @@ impl World {
             self.stop(old).await;
             self.pass(2, true).await;
         }
-        let (revision, seen) = (
-            bump::bumped_at(known, self.ground.members, bump::SHORT, self.now()),
-            self.site().cluster.state().mvcc.revision(),
-        );
+        let (revision, seen) =
+            (crate::jump::Jump::above(known, self.now(), 0).to, self.site().cluster.state().mvcc.revision());
         if revision <= seen {
             return Err(format!("the revision went back from {seen} to {revision}"));
         }

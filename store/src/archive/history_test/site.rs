@@ -62,7 +62,12 @@ impl Site {
             // The third member also lacks the key.
             let recipients = if index < 2 { ground.recipients.clone() } else { Vec::new() };
             let (offset, is_up) = Default::default();
-            Machine { offset, is_up, wishes: Wishes { retention, recipients }, disk: simulated::number() }
+            Machine {
+                offset,
+                is_up,
+                wishes: Wishes { retention, recipients, is_plain: false },
+                disk: simulated::number(),
+            }
         };
         let cluster = Arc::new(Cluster {
             truth: ground.truth,
@@ -108,6 +113,7 @@ impl Site {
         let (destination, data_dir) = (self.ground.archive.clone(), self.ground.scratch.to_path_buf());
         let member = Arc::new(Member {
             host: process.clone(),
+            flags_id: None,
             target: Target { destination, data_dir, can_spare: Arc::new(|_| true) },
             interval: INTERVAL,
             backup_interval: if self.is_production { BACKUP_INTERVAL } else { 4 * INTERVAL },

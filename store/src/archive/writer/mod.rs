@@ -12,7 +12,9 @@ use tokio::time::Instant;
 use super::Time;
 use super::agreement::Votes;
 use super::backups::Backups;
+use super::boot::{Boot, Pause};
 use super::catalog::{Kind, Part, Timeline};
+use super::integrity::Integrity;
 use super::ledger::{self, Ledger};
 use super::record::Record;
 use super::report::Newest;
@@ -34,11 +36,12 @@ pub(super) struct Lasting {
     /// The first term in which this process has heard from a leader.
     pub(super) first_led: Option<u64>,
     backups: Backups,
+    integrity: Integrity,
 }
 
 impl Lasting {
     pub(super) fn new() -> Lasting {
-        Lasting { ledger: Ledger::new(), first_led: None, backups: Backups::default() }
+        Lasting { ledger: Ledger::new(), first_led: None, backups: Backups::default(), integrity: Integrity::default() }
     }
 }
 
@@ -58,6 +61,8 @@ pub(super) struct Writer {
     /// It has taken the times of the first `witnessed` pending entries.
     witness: Witness,
     witnessed: usize,
+    /// Until the witness has come to this writer's own clock: the boot of the writer before, and what lies between the two.
+    earlier: Option<(Option<Boot>, Pause)>,
     /// When this writer began its last upload of a segment.
     uploaded: Option<Instant>,
     /// The uploads that the published record may be from: the last that succeeded, and the last that was tried.
@@ -70,6 +75,7 @@ pub(super) struct Writer {
     listed: Instant,
     swept: Option<Instant>,
     sweep: Option<BoxFuture<'static, io::Result<Swept>>>,
+
     stepped: Time,
 }
 
@@ -87,6 +93,11 @@ impl Writer {
         let (record, now) = (lasting.ledger.present(), Instant::now());
         let head = head.map_or_else(|| nothing_before((record.end, record.revision), host.now()), |(part, _)| part);
         host.keep_from(head.end);
+        let boot = published.as_ref().and_then(|it| it.boot.clone());
+        let has_majority_clock = votes.0.len() > 2 && votes.clock_offset().is_some();
+        let pause = Boot::pause(boot.as_ref(), Boot::of(host).as_ref(), has_majority_clock);
+        let mut witness = witness.unwrap_or_default();
+        witness.expects_step = matches!(pause, Pause::Step(_));
         let mut writer = Writer {
             term,
             is_replicated,
@@ -95,8 +106,9 @@ impl Writer {
             archived: (record.end, record.revision),
             pending: Vec::new(),
             pending_bytes: 0,
-            witness: witness.unwrap_or_default(),
+            witness,
             witnessed: 0,
+            earlier: Some((boot, pause)),
             uploaded: None,
             uploads: [published.map(|it| it.upload), None],
             published: None,
@@ -105,6 +117,7 @@ impl Writer {
             listed: now,
             swept: None,
             sweep: None,
+
             stepped: host.now(),
         };
         member.health.update(|it| it.timeline = Some(record.timeline));
@@ -138,14 +151,14 @@ impl Writer {
         votes: &Votes,
         is_last: bool,
     ) -> io::Result<bool> {
-        let Lasting { ledger, backups, .. } = lasting;
+        let Lasting { ledger, backups, integrity, .. } = lasting;
         if !self.guard(member, ledger, is_last).await? {
             return Ok(false);
         }
         self.stepped = member.host.now();
         if !is_last {
             // Before any upload, because a full destination gets room only from expiry.
-            self.keep_up(member, ledger, backups, votes).await?;
+            self.keep_up(member, ledger, (backups, integrity), votes).await?;
             self.report(member, ledger);
         }
         let (uploaded, has_changes) = (self.uploaded, !member.interval.is_zero());

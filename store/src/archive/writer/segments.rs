@@ -4,6 +4,7 @@ use std::io;
 
 use tokio::time::Instant;
 
+use super::super::boot::Pause;
 use super::super::catalog::Part;
 use super::super::ledger::Ledger;
 use super::super::record::Break;
@@ -99,12 +100,18 @@ impl Writer {
             if jump.is_some() {
                 return jump;
             }
-            self.witness = *after;
+            (self.witness, self.earlier) = (*after, None);
         }
         None
     }
 
-    async fn record_break(&mut self, member: &Member, ledger: &mut Ledger, jump: Break) -> io::Result<()> {
+    async fn record_break(&mut self, member: &Member, ledger: &mut Ledger, mut jump: Break) -> io::Result<()> {
+        if let Some((_, pause)) = &self.earlier {
+            if let Pause::Step(set_by) = *pause {
+                (jump.is_step, jump.set_by) = (true, set_by);
+            }
+            jump.is_unproven = *pause == Pause::Unknown && jump.before < jump.after;
+        }
         let mut record = self.record(ledger);
         // An earlier leader may have recorded it, and not uploaded the segment.
         if !record.breaks.iter().any(|it| it.index == jump.index && it.after.distance(jump.after) <= SKEW_MAX) {

@@ -8,7 +8,9 @@ use tokio::time::Instant;
 
 use super::super::agreement::Votes;
 use super::super::backups::Backups;
+use super::super::boot::Boot;
 use super::super::catalog::Timeline;
+use super::super::integrity::Integrity;
 use super::super::ledger::Ledger;
 use super::super::owner::CHECK_MAX;
 use super::super::record::{MIXED_KEYS, Published};
@@ -92,7 +94,8 @@ impl Writer {
         if record.writer.term != self.term {
             return Ok(());
         }
-        let published = Published { record, upload, is_released, rejected, ..Published::default() };
+        let boot = self.earlier.as_ref().map_or_else(|| Boot::of(&*member.host), |(boot, _)| boot.clone());
+        let published = Published { record, upload, is_released, rejected, boot, ..Published::default() };
         self.uploads[1] = Some(upload);
         member.quickly(move |destination| published.put(destination)).await?;
         (self.uploads, self.published) = ([Some(upload), None], self.state(ledger));
@@ -103,13 +106,14 @@ impl Writer {
         &mut self,
         member: &Member,
         ledger: &mut Ledger,
-        backups: &mut Backups,
+        (backups, integrity): (&mut Backups, &mut Integrity),
         votes: &Votes,
     ) -> io::Result<()> {
         if let Some(backup) = backups.collect(member, &self.timeline.name) {
             self.timeline.insert(backup);
             self.timeline.segments.retain(|it| it.end >= backup.end.min(self.head.end));
         }
+        integrity.collect(member, &mut self.timeline);
         let (before, check) = (self.record(ledger), member.health.wanted_check());
         let mut record = before.clone();
         if let Some(backup) =
@@ -132,10 +136,14 @@ impl Writer {
         }
         if self.listed.elapsed() >= RELIST || member.health.read(|it| it.listed_check) < check {
             self.relist(member, ledger).await?;
+            integrity.collect(member, &mut self.timeline);
+            if member.health.read(|it| it.listed_check) < check {
+                integrity.check(member, &mut self.timeline).await;
+            }
             self.report(member, ledger);
             member.health.update(|it| it.listed_check = check);
         }
-        if self.is_replicated { self.expire(member, ledger).await } else { Ok(()) }
+        if self.is_replicated { self.expire(member, ledger, integrity).await } else { Ok(()) }
     }
 
     async fn relist(&mut self, member: &Member, ledger: &mut Ledger) -> io::Result<()> {
@@ -163,19 +171,21 @@ impl Writer {
         ledger.store(&*member.host, record).await
     }
 
-    async fn expire(&mut self, member: &Member, ledger: &mut Ledger) -> io::Result<()> {
+    async fn expire(&mut self, member: &Member, ledger: &mut Ledger, integrity: &mut Integrity) -> io::Result<()> {
         if let Some(sweep) = &mut self.sweep {
             let Some(result) = sweep.now_or_never() else { return Ok(()) };
             self.sweep = None;
-            let deleted = result.and_then(|swept| {
+            let deleted = result.and_then(|mut swept| {
+                swept.losses.extend(integrity.losses(ledger.present().kept_from));
                 member.report_losses(swept.losses, true);
                 swept.deleted
             });
             member.report_deletion(deleted);
         }
         let mut record = self.record(ledger);
-        let is_hold_known = self.held.is_some_and(|at| at.elapsed() < CHECK_MAX);
-        if let Some(index) = retention::kept_from(&record, &self.timeline.backups).filter(|_| !is_hold_known) {
+        let is_waiting = integrity.is_busy() || self.held.is_some_and(|at| at.elapsed() < CHECK_MAX);
+        let verified = integrity.take_base();
+        if let Some(index) = retention::kept_from(&record, &self.timeline.backups).filter(|_| !is_waiting) {
             let hold = member.quickly(retention::hold_reason).await;
             if !matches!(hold, Ok(None)) {
                 self.held = Some(Instant::now());
@@ -183,7 +193,7 @@ impl Writer {
                 if let Err(error) = hold {
                     member.report_deletion(Err(error));
                 }
-            } else {
+            } else if let Some(index) = verified.filter(|it| record.kept_from < *it && *it <= index) {
                 record.keep_from(index);
                 ledger.store(&*member.host, record).await?;
                 self.timeline.backups.retain(|it| it.end >= index);
@@ -192,6 +202,8 @@ impl Writer {
                     return Ok(());
                 }
                 self.swept = None;
+            } else {
+                integrity.read_base(member, &self.timeline, index);
             }
         }
         let every = if member.health.read(|it| it.expiry_error.is_some()) { RELIST } else { SWEEP };
@@ -199,6 +211,10 @@ impl Writer {
             let (destination, record) = (member.target.destination.clone(), self.record(ledger));
             self.swept = Some(Instant::now());
             self.sweep = Some(detached(move || retention::sweep(&destination, &record)).boxed());
+            integrity.has_read_newest = false;
+        }
+        if !integrity.has_read_newest && !integrity.is_busy() {
+            integrity.read_newest(member, &self.timeline);
         }
         Ok(())
     }

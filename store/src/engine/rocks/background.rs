@@ -1,6 +1,6 @@
-//! The engine's own thread, which frees disk space and removes garbage on request.
+//! The engine's own threads, which free disk space and remove garbage on request.
 
-use std::sync::mpsc::{Receiver, SyncSender};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 use rocksdb::{BottommostLevelCompaction, CompactOptions, DB, FlushOptions, WriteBatch, WriteOptions, properties};
 
@@ -8,6 +8,9 @@ use super::compression::Compression;
 use super::garbage::{Garbage, Rest};
 use super::{error, handle};
 use crate::engine::{Error, Family};
+
+/// Wishes for `base` that wait for the one that runs.
+const REWRITES_MAX: usize = 64;
 
 /// A range whose deleted rows should go soon.
 pub(super) struct Wish {
@@ -105,45 +108,59 @@ fn rewrite(db: &DB, compression: &Compression, compact: &dyn Fn(BottommostLevelC
 }
 
 pub(super) fn compact_on_wish(db: &DB, wishes: &Receiver<Wish>, garbage: &Garbage, compression: &Compression) {
-    while let Ok(wish) = wishes.recv() {
-        let compact = |last_level| {
-            let mut options = CompactOptions::default();
-            options.set_exclusive_manual_compaction(false);
-            options.set_bottommost_level_compaction(last_level);
-            db.compact_range_cf_opt(handle(db, wish.family), Some(&wish.from), Some(&wish.to), &options);
-        };
-        match wish.work {
-            // Tables that are in the last level already may have an older compression, and small ones a dictionary each.
-            Work::Compact if wish.family == Family::Base => {
-                if let Err(error) = rewrite(db, compression, &compact) {
-                    tracing::warn!(error, "engine: cannot rewrite the large values; defragment later");
-                }
+    // A rewrite of `base` takes as long as the store is large, and must not keep history on the disk meanwhile.
+    let (slow, rewrites) = sync_channel::<Wish>(REWRITES_MAX);
+    std::thread::scope(|scope| {
+        scope.spawn(move || rewrites.iter().for_each(|wish| fulfil(db, &wish, garbage, compression)));
+        for wish in wishes {
+            if wish.family == Family::Base && matches!(wish.work, Work::Compact | Work::Compress) {
+                send_wish(&slow, wish);
+            } else {
+                fulfil(db, &wish, garbage, compression);
             }
-            Work::Compact => compact(BottommostLevelCompaction::IfHaveCompactionFilter),
-            Work::Compress => {
-                compression.adapt(db);
-                if compression.is_merge_due(db) && check_running(db).is_ok() {
-                    compact(BottommostLevelCompaction::IfHaveCompactionFilter);
-                }
+        }
+        drop(slow);
+    });
+}
+
+fn fulfil(db: &DB, wish: &Wish, garbage: &Garbage, compression: &Compression) {
+    let compact = |last_level| {
+        let mut options = CompactOptions::default();
+        options.set_exclusive_manual_compaction(false);
+        options.set_bottommost_level_compaction(last_level);
+        db.compact_range_cf_opt(handle(db, wish.family), Some(&wish.from), Some(&wish.to), &options);
+    };
+    match wish.work {
+        // Tables that are in the last level already may have an older compression, and small ones a dictionary each.
+        Work::Compact if wish.family == Family::Base => {
+            if let Err(error) = rewrite(db, compression, &compact) {
+                tracing::warn!(error, "engine: cannot rewrite the large values; defragment later");
             }
-            Work::AdaptCompression => compression.adapt(db),
-            Work::DropFiles => {
-                if let Err(error) = drop_files(db, &wish) {
-                    tracing::warn!(family = wish.family.name(), %error, "engine: failed to drop the files of deleted rows");
-                }
+        }
+        Work::Compact => compact(BottommostLevelCompaction::IfHaveCompactionFilter),
+        Work::Compress => {
+            compression.adapt(db);
+            if compression.is_merge_due(db) && check_running(db).is_ok() {
+                compact(BottommostLevelCompaction::IfHaveCompactionFilter);
             }
-            // A flush would delay its recovery from a full disk.
-            Work::RemoveGarbage(_) | Work::Flush if check_running(db).is_err() => garbage.release(),
-            // A file that is only moved to the last level keeps its tombstones.
-            Work::RemoveGarbage(rest) => {
-                garbage.remove(wish.family, rest, || compact(BottommostLevelCompaction::ForceOptimized))
+        }
+        Work::AdaptCompression => compression.adapt(db),
+        Work::DropFiles => {
+            if let Err(error) = drop_files(db, wish) {
+                tracing::warn!(family = wish.family.name(), %error, "engine: failed to drop the files of deleted rows");
             }
-            Work::Flush => {
-                if let Err(error) = flush(db, compression) {
-                    tracing::debug!(%error, "engine: failed to flush tombstones");
-                }
-                garbage.release();
+        }
+        // A flush would delay its recovery from a full disk.
+        Work::RemoveGarbage(_) | Work::Flush if check_running(db).is_err() => garbage.release(),
+        // A file that is only moved to the last level keeps its tombstones.
+        Work::RemoveGarbage(rest) => {
+            garbage.remove(wish.family, rest, || compact(BottommostLevelCompaction::ForceOptimized))
+        }
+        Work::Flush => {
+            if let Err(error) = flush(db, compression) {
+                tracing::debug!(%error, "engine: failed to flush tombstones");
             }
+            garbage.release();
         }
     }
 }

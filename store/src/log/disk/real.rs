@@ -95,7 +95,7 @@ impl Disk for RealDisk {
     }
 
     fn create(&self, path: &Path, bytes: u64) -> io::Result<Arc<dyn File>> {
-        let file = self.open_with(path, fs::OpenOptions::new().create_new(true))?;
+        let file = self.open_with(path, fs::OpenOptions::new().create_new(true).mode(0o600))?;
         match allocate(&file.file, bytes) {
             Ok(()) => Ok(Arc::new(file)),
             Err(e) => {

@@ -46,7 +46,7 @@ enum End {
     Start,
     /// The directory is no longer etcd's.
     Imported,
-    NoSpace(String),
+    Refused(String),
 }
 
 /// Decides when the command ends. Long steps ask it often.
@@ -72,7 +72,7 @@ impl Supervisor {
             let (free, size) = (stat.f_bavail * stat.f_frsize, self.database.metadata()?.len());
             let (free, needed) = (free >> 20, (copies * size + SPARE_BYTES) >> 20);
             let root = self.layout.root.display();
-            (free < needed).then(|| End::NoSpace(format!("{root} has {free} MiB free, and needs {needed} MiB")))
+            (free < needed).then(|| End::Refused(format!("{root} has {free} MiB free, and needs {needed} MiB")))
         };
         if let Some(end) = end {
             self.end.get_or_init(|| end);
@@ -85,7 +85,7 @@ impl Supervisor {
 /// commits. Returns on `stop`, or when a member starts on that directory. Reports in the log. Blocks.
 ///
 /// # Errors
-/// If the directory is not etcd's or another user's, the disk is nearly full, or the conversion keeps failing. A start then
+/// If the directory is not etcd's or another user's, etcd has keys of the v2 API, the disk is nearly full, or the conversion keeps failing. A start then
 /// imports in full.
 pub fn import_ahead(config: &Config, stop: &CancellationToken) -> io::Result<()> {
     let layout = Layout::new(&config.data_dir, config.wal_dir.as_deref());
@@ -104,7 +104,12 @@ pub fn import_ahead(config: &Config, stop: &CancellationToken) -> io::Result<()>
     let wal_dir = find_wal(&layout).map_err(io::Error::other)?.0;
     let ahead = Ahead::create(&layout.root).map_err(io::Error::other)?;
     let supervisor = Arc::new(Supervisor { layout, database, ahead, stop: stop.clone(), end: OnceLock::new() });
-    let follower = Follower { supervisor, wal_dir, election_timeout: config.election_timeout };
+    let follower = Follower {
+        supervisor,
+        wal_dir,
+        election_timeout: config.election_timeout,
+        drops_v2_keys: config.drops_v2_keys,
+    };
     let failure = follower.run();
     let Some(Supervisor { ahead, end, .. }) = Arc::into_inner(follower.supervisor) else { return Ok(()) };
     let end = end.into_inner();
@@ -117,7 +122,7 @@ pub fn import_ahead(config: &Config, stop: &CancellationToken) -> io::Result<()>
         Some(End::Signal) => "it was told to stop",
         Some(End::Start) => "a member is starting on this directory",
         Some(End::Imported) => "the directory has been imported",
-        Some(End::NoSpace(reason)) => return Err(problem(reason)),
+        Some(End::Refused(reason)) => return Err(problem(reason)),
         None => return Err(problem(format!("the conversion keeps failing: {failure}"))),
     };
     tracing::info!(target: "migration", reason, "import-ahead exits");
@@ -132,6 +137,7 @@ struct Follower {
     supervisor: Arc<Supervisor>,
     wal_dir: PathBuf,
     election_timeout: Duration,
+    drops_v2_keys: bool,
 }
 
 impl Follower {
@@ -232,6 +238,13 @@ impl Follower {
                 } else {
                     tip = Some((stored, since));
                 }
+            }
+            if is_at_end
+                && !self.drops_v2_keys
+                && let Err(error) = replica.v2_keys().require_none(crate::time::Time::now())
+            {
+                self.supervisor.end.get_or_init(|| End::Refused(error.to_string()));
+                return Err(error);
             }
             if is_at_end && compared.is_some() && reported.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
                 tracing::info!(target: "migration", index, revision = replica.revision(), "ready for the switch");

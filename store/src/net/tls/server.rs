@@ -8,6 +8,7 @@ use std::sync::Arc;
 use fairlead_http::Stream;
 use fairlead_tls::ClientVerifier;
 use rustls::ServerConfig;
+
 use rustls::server::{NoClientAuth, NoServerSessionStorage};
 
 use crate::config::{Config, Tls, Url};
@@ -80,7 +81,7 @@ impl Server {
             .flatten()
             .cloned()
             .collect();
-        let state = Reloading::new(watched, move || build(&tls, &folder, &hosts))?;
+        let state = Reloading::new(watched, move || build(&tls, side, &folder, &hosts))?;
         Ok(Server { state: Arc::new(state), checks_address })
     }
 
@@ -114,14 +115,19 @@ impl Server {
     }
 }
 
-fn build(tls: &Tls, folder: &Path, hosts: &[String]) -> Result<Built<Settings>, Error> {
+fn build(tls: &Tls, side: Side, folder: &Path, hosts: &[String]) -> Result<Built<Settings>, Error> {
     let provider = provider::provider(tls)?;
     let versions = provider::versions(tls, &provider);
     let pair = Pair::of(tls, folder, hosts)?;
+
     let verifier: Arc<dyn rustls::server::danger::ClientCertVerifier> = match &tls.trusted_ca_file {
         Some(path) => {
             let inner = ClientVerifier::required(files::roots(path)?);
-            Arc::new(CheckedClients { inner, checks: Checks::new(tls)? })
+            let mut checks = Checks::new(tls)?;
+            if side == Side::Peer {
+                checks = checks.for_peers(files::chain(&pair.cert_file)?.first());
+            }
+            Arc::new(CheckedClients { inner, checks })
         }
         // `Tls::validate` refuses the flag without a CA; were it ever let through, nobody must get in.
         None if tls.client_cert_auth => {

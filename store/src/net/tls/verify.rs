@@ -7,6 +7,7 @@ use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;
 
+use fairlead_pki::{MEMBER_NAME, NO_MEMBER_URI};
 use fairlead_tls::{Certificate, ClientVerifier, ServerVerifier};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -23,6 +24,18 @@ pub(super) struct Checks {
     revoked: HashSet<Vec<u8>>,
     allowed_cns: Vec<String>,
     allowed_hostnames: Vec<ServerName<'static>>,
+    clients: Clients,
+}
+
+/// Which certificates are taken for a client's and rejected, on a peer port whose CA also signs those.
+#[derive(Debug, Default, PartialEq, Eq)]
+enum Clients {
+    #[default]
+    None,
+    /// Those that `certs client` has marked.
+    Marked,
+    /// Also those without a host. `certs member` gives each member one, but other CAs may not.
+    WithoutHost,
 }
 
 /// A verified certificate that is not let in all the same.
@@ -32,6 +45,8 @@ enum Denied {
     CommonName(String),
     #[error("the certificate is valid for none of the allowed host names")]
     HostName,
+    #[error("the certificate is a client's, and the peer port needs a member's")]
+    Client,
 }
 
 /// As the text, because rustls shows only this form.
@@ -61,7 +76,18 @@ impl Checks {
             })
             .collect::<Result<_, _>>()?;
         let revoked = tls.crl_file.as_deref().map(files::revoked).transpose()?.unwrap_or_default();
-        Ok(Checks { revoked, allowed_cns: tls.allowed_cns.clone(), allowed_hostnames })
+        Ok(Checks { revoked, allowed_cns: tls.allowed_cns.clone(), allowed_hostnames, clients: Clients::None })
+    }
+
+    /// For the peer port of the member with the certificate `own`. A list of allowed names decides alone.
+    pub(super) fn for_peers(self, own: Option<&CertificateDer<'_>>) -> Checks {
+        let is_generated =
+            own.and_then(|it| Certificate::from_der(it).ok()).is_some_and(|it| it.common_name() == MEMBER_NAME);
+        match (self.allowed_cns.is_empty() && self.allowed_hostnames.is_empty(), is_generated) {
+            (false, _) => self,
+            (true, false) => Checks { clients: Clients::Marked, ..self },
+            (true, true) => Checks { clients: Clients::WithoutHost, ..self },
+        }
     }
 
     /// Without the revocation list, which counts for those who connect only (as in etcd).
@@ -88,6 +114,14 @@ impl Checks {
         }
         if !self.allowed_hostnames.is_empty() && !self.allowed_hostnames.iter().any(|name| parsed.is_valid_for(name)) {
             return Err(denied(Denied::HostName));
+        }
+        let is_marked = self.clients != Clients::None && parsed.uris().iter().any(|uri| uri == NO_MEMBER_URI);
+        if is_marked
+            || (self.clients == Clients::WithoutHost
+                && parsed.dns_names().is_empty()
+                && parsed.ip_addresses().is_empty())
+        {
+            return Err(denied(Denied::Client));
         }
         Ok(())
     }

@@ -104,6 +104,11 @@ pub trait Consensus: Send + Sync + 'static {
         false
     }
 
+    /// Whether a leader is known to be handing over, so that there will soon be another.
+    fn is_handing_over(&self) -> bool {
+        false
+    }
+
     /// What is known now. Does no I/O and does not wait.
     fn status(&self) -> RaftStatus;
 

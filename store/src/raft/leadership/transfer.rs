@@ -21,11 +21,18 @@ const BETTER_VOTER_WAIT: Duration = Duration::from_millis(50);
 /// A voter that lacks more entries is chosen only by its log, since writes pause until it has caught up.
 const LAG_ENTRIES_MAX: u64 = 16;
 
+/// The syncs that follow one another in a transfer: the last entry, two votes, and the first entry of the new term.
+const SYNCS_IN_TRANSFER: u32 = 4;
 /// Between two questions whether the target of a transfer leads.
 const STATUS_POLL: Duration = Duration::from_millis(5);
 
 /// Begins a transfer, which pauses writes. `false`: openraft has ended.
 pub(super) async fn begin(leadership: &Leadership, target: u64) -> bool {
+    leadership.expect_leader(leadership.replica.observed.position().term);
+    trigger(leadership, target).await
+}
+
+async fn trigger(leadership: &Leadership, target: u64) -> bool {
     leadership.transferring(leadership.replica.observed.position().term, target);
     leadership.replica.raft.trigger().transfer_leader(target).await.is_ok()
 }
@@ -158,18 +165,23 @@ pub(crate) async fn step_down(leadership: &Leadership, most: Duration) {
     if !leadership.leads() || leadership.stepped_down_in.swap(term, Ordering::Relaxed) == term {
         return;
     }
-    let Some(target) = successor(leadership, most / 2).await else { return };
-    let most = most.saturating_sub(began.elapsed());
-    if !begin(leadership, target).await {
+    let Some((target, has_responded)) = successor(leadership, most / 2).await else { return };
+    let syncs = (SYNCS_IN_TRANSFER * leadership.vitals().sync.slowest).min(leadership.replica.timing.election);
+    let most = most.saturating_sub(began.elapsed()) + syncs;
+    if has_responded {
+        leadership.expect_leader(term);
+    }
+    if !trigger(leadership, target).await {
         return;
     }
     let moved = timeout(most, leadership.wait_for_leader_other_than(me)).await.is_ok();
     tracing::info!(target: "raft", to = %MemberId(target), moved, "transferred leadership before stopping");
 }
 
-/// Of the other voters that respond to a probe within `most` and are not stopping: a fit one that reaches a majority, with the
-/// highest priority and the most of the log. If all are slower than that, the one that last acknowledged this leader, within its lease.
-async fn successor(leadership: &Leadership, most: Duration) -> Option<u64> {
+/// Of the other voters that respond to a probe within `most` and are not stopping: a fit one that reaches a majority, with an
+/// archive, the highest priority and the most of the log. If all are slower than that, the one that last acknowledged this leader, within its lease.
+/// With whether it has responded.
+async fn successor(leadership: &Leadership, most: Duration) -> Option<(u64, bool)> {
     let (applied, replication) =
         (leadership.replica.applied(), leadership.replica.raft.metrics().borrow_watched().replication.clone()?);
     let mut pending: Vec<u64> = leadership.replica.raft.voter_ids().filter(|id| *id != leadership.replica.me).collect();
@@ -182,12 +194,13 @@ async fn successor(leadership: &Leadership, most: Duration) -> Option<u64> {
         let Some(bulletin) = response.map(Option::unwrap_or_default).filter(|it| !it.stopping) else { continue };
         let matched = replication.get(&id).copied().flatten();
         let is_current = matched.is_some_and(|matched| matched.index() + LAG_ENTRIES_MAX >= applied);
-        let standing = is_current
-            .then(|| (Reverse(bulletin.vitals.problem(leadership.replica.timing.election)), bulletin.priority));
+        let can_archive = bulletin.can_archive.unwrap_or(leadership.replica.archiving.is_configured());
+        let problem = bulletin.vitals.problem(leadership.replica.timing.election);
+        let standing = is_current.then_some((Reverse(problem), can_archive, bulletin.priority));
         best = best.max(Some((reaches_majority(leadership, &bulletin.unreachable), standing, matched, id)));
         deadline = deadline.min(Instant::now() + BETTER_VOTER_WAIT);
     }
-    best.map(|(.., id)| id).or_else(|| last_heard(leadership, pending))
+    best.map(|(.., id)| (id, true)).or_else(|| Some((last_heard(leadership, pending)?, false)))
 }
 
 fn last_heard(leadership: &Leadership, voters: Vec<u64>) -> Option<u64> {

@@ -73,7 +73,7 @@ fn concerned(mut entry: Bytes) -> Option<Vec<i64>> {
         let command = match Proposal::decode(&mut entry).ok()? {
             Proposal::Command(command) | Proposal::Stamped(_, command) | Proposal::Once(_, _, command) => command,
             Proposal::Auth(_) | Proposal::Cluster(_) => continue,
-            Proposal::Fence(_) => return None,
+            Proposal::Fence(_) | Proposal::Jump(_) => return None,
         };
         match command {
             Command::LeaseGrant(grant) => leases.push(grant.id),

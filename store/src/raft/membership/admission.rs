@@ -36,6 +36,7 @@ impl Admission {
     pub(crate) fn admit(&self, headers: &HeaderMap) -> Result<u64, Refused> {
         let standing = |id| self.standing(id, headers);
         let caller = hello::check(&hello::of(headers), self.peers.identity(), self.peers.incarnations(), standing);
+        let caller = caller.map_err(|refused| self.across_restore(refused, headers));
         if matches!(caller, Ok(_) | Err(Refused::NotMember(_))) {
             self.check_outgrown(headers, caller.is_ok());
         }
@@ -67,12 +68,38 @@ impl Admission {
         })
     }
 
+    /// A restore with the old token keeps all ids, so a member that has survived it takes the restored ones for removed or
+    /// replaced. Either ends its subject, so between a restored member and another it needs a quorum of the same origin.
+    fn across_restore(&self, refused: Refused, headers: &HeaderMap) -> Refused {
+        let theirs = hello::lineage(headers);
+        let own = self.peers.lineage().lock().own.clone();
+        match refused {
+            Refused::Removed(caller) if own.has_other_origin(&theirs) => Refused::Diverged { caller, term: 0 },
+            // Two restores of one backup have the same origin.
+            Refused::Removed(caller) if theirs.is_restored() && self.leadership.live_leader().is_none() => {
+                Refused::NotMember(caller)
+            }
+            Refused::WeAreReplaced { .. } if own.is_restored() && !self.has_lasting_quorum(headers) => {
+                Refused::Survivor
+            }
+            other => other,
+        }
+    }
+
+    /// Whether the caller leads a quorum without this member. For a lease, it still counts the process that ran here before.
+    fn has_lasting_quorum(&self, headers: &HeaderMap) -> bool {
+        leads_quorum(headers)
+            && self.leadership.bulletin().uptime > self.replica.timing.lease() + self.replica.timing.election
+    }
+
     /// Rejects a caller from another history. If that leads a majority of the present members, this member ends.
     fn check_lineage(&self, caller: u64, headers: &HeaderMap) -> Result<u64, Refused> {
         let (theirs, known) = (hello::lineage(headers), self.peers.lineage().lock());
         let Some(term) = known.own.conflict(known.applied, &theirs) else { return Ok(caller) };
         drop(known);
-        if callback::bulletin(headers).is_some_and(|it| it.leads) && !self.is_outdated(headers) {
+        if (if term == 0 { self.has_lasting_quorum(headers) } else { leads_quorum(headers) })
+            && !self.is_outdated(headers)
+        {
             self.replica.end_as_diverged(term);
         }
         Err(Refused::Diverged { caller, term })
@@ -106,7 +133,7 @@ impl Admission {
         }
         self.probation.extend(self.replica.timing.election);
         // A member that does not lead may have a membership that was never committed.
-        if callback::bulletin(headers).is_some_and(|it| it.leads) {
+        if leads_quorum(headers) {
             return self.replica.end(format!(
                 "this member is its cluster's only voter, but member {} leads it with a newer membership: members must not \
                  start from old copies of their disks; {}",
@@ -172,6 +199,11 @@ impl Admission {
             && hello::membership(headers) > self.replica.effective_log_id()
             && self.leadership.live_leader().is_none_or(|leader| leader == id)
     }
+}
+
+/// Whether the caller says that it leads and hears a quorum. Only its surveys say that.
+fn leads_quorum(headers: &HeaderMap) -> bool {
+    callback::bulletin(headers).is_some_and(|it| it.leads)
 }
 
 /// A peer service that only members of this cluster reach.

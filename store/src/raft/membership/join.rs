@@ -70,6 +70,15 @@ pub(crate) async fn join(config: &Config, dial: &Dial) -> Result<Option<Joined>,
     }
 }
 
+/// Whether another member of `--initial-cluster` runs with the id `cluster`, and that cluster has served.
+pub(crate) async fn has_peer(config: &Config, dial: &Dial, cluster: u64) -> bool {
+    let others = config.initial_cluster.members().filter(|(name, _)| *name != config.name);
+    let fetch = |url: &Url| timeout(Timing::new(config).budget, fetch_members(dial(&url.to_string())));
+    let responses: FuturesUnordered<_> = others.flat_map(|(_, urls)| urls).map(fetch).collect();
+    let is_ours = |response| matches!(response, Ok(Ok(Fetched::Members { cluster: theirs, members })) if theirs == cluster && members.iter().any(|it| !it.client_urls.is_empty()));
+    responses.any(|response| std::future::ready(is_ours(response))).await
+}
+
 fn already_started(id: u64) -> String {
     format!("member {id:x} has already been bootstrapped, and its data directory is empty; {REPLACE_ADVICE}")
 }

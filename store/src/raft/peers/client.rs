@@ -33,7 +33,9 @@ pub(crate) struct Greeter {
     incarnations: Incarnations,
     membership: Announced,
     contact: Arc<Contact>,
-    lineage: Option<Arc<lineage::Shared>>,
+    lineage: Arc<lineage::Shared>,
+    /// Without this, a call names only the restore that the history begins with.
+    has_whole_lineage: bool,
 }
 
 /// The log id of this member's effective membership, as calls carry it.
@@ -46,8 +48,10 @@ impl tonic::service::Interceptor for Greeter {
             request.metadata_mut().insert(hello::MEMBERSHIP_KEY, membership);
         }
         hello::put_acknowledged(request.metadata_mut(), self.contact.acknowledged());
-        if let Some(lineage) = &self.lineage {
-            hello::put_lineage(request.metadata_mut(), lineage);
+        if self.has_whole_lineage {
+            hello::put_lineage(request.metadata_mut(), &self.lineage);
+        } else {
+            hello::put_origin(request.metadata_mut(), &self.lineage);
         }
         Ok(request)
     }
@@ -169,17 +173,26 @@ impl Peers {
 
     /// For forwarded requests and probes. They are many, and change nothing in the caller's state.
     fn greet(&self, target: u64, ways: &Ways) -> Greeted {
-        self.greet_with(target, ways, None)
+        self.greet_with(target, ways, false)
     }
 
     fn greet_with_lineage(&self, target: u64, ways: &Ways) -> Greeted {
-        self.greet_with(target, ways, Some(Arc::clone(&self.lineage)))
+        self.greet_with(target, ways, true)
     }
 
-    fn greet_with(&self, target: u64, ways: &Ways, lineage: Option<Arc<lineage::Shared>>) -> Greeted {
+    fn greet_with(&self, target: u64, ways: &Ways, has_whole_lineage: bool) -> Greeted {
+        let lineage = Arc::clone(&self.lineage);
         let (incarnations, membership) = (self.incarnations.clone(), Arc::clone(&self.membership));
         let contact = self.contacts.to(target);
-        let greeter = Greeter { me: self.me, target, incarnations, membership, contact: Arc::clone(&contact), lineage };
+        let greeter = Greeter {
+            me: self.me,
+            target,
+            incarnations,
+            membership,
+            contact: Arc::clone(&contact),
+            lineage,
+            has_whole_lineage,
+        };
         InterceptedService::new(Called::new(ways.subscribe(), contact), greeter)
     }
 

@@ -134,6 +134,13 @@ pub(super) fn put_lineage(metadata: &mut MetadataMap, lineage: &lineage::Shared)
     metadata.insert_bin(LINEAGE_KEY, BinaryMetadataValue::from_bytes(&lineage.lock().own.encode()));
 }
 
+/// Keeps a whole lineage that the call has already.
+pub(super) fn put_origin(metadata: &mut MetadataMap, lineage: &lineage::Shared) {
+    if let Some(origin) = lineage.lock().own.only_origin().filter(|_| !metadata.contains_key(LINEAGE_KEY)) {
+        metadata.insert_bin(LINEAGE_KEY, BinaryMetadataValue::from_bytes(&origin.encode()));
+    }
+}
+
 /// Empty if the call has none.
 pub(crate) fn lineage(headers: &HeaderMap) -> Lineage {
     let Some(value) = headers.get(LINEAGE_KEY) else { return Lineage::default() };
@@ -188,6 +195,8 @@ pub(crate) enum Refused {
         "caller {caller:x} has another history, with a different data directory of member {member:x}: run `fairlead member recover`"
     )]
     OtherHistory { caller: u64, member: u64 },
+    #[error("the caller is of the cluster from before this member's restore: stop it, and restore it too")]
+    Survivor,
     #[error("caller {caller:x} has another history: {}; see docs/recovery.md", crate::raft::storage::divergence::cause(*term))]
     Diverged { caller: u64, term: u64 },
 }

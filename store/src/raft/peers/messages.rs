@@ -25,6 +25,10 @@ pub(crate) struct Bulletin {
     pub(crate) leaderless_term: Option<u64>,
     /// The sender is shutting down, and must not become the leader.
     pub(crate) stopping: bool,
+    /// The sender has yet to find out whether its cluster has lost revisions.
+    pub(crate) is_settling: bool,
+    /// The sender writes an archive when it leads. Releases up to 0.6.0 do not say.
+    pub(crate) can_archive: Option<bool>,
     /// `--leader-priority`.
     pub(crate) priority: u32,
     pub(crate) uptime: Duration,

@@ -184,6 +184,7 @@ impl raft_server::Raft for PeerService {
 
     async fn transfer_leader(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
         let transfer = wire::decode_transfer(request.into_inner().body).map_err(bad)?;
+        self.node.leadership.expect_leader(transfer.from_leader().leader_id.term);
         self.node.leadership.transferring(transfer.from_leader().leader_id.term, *transfer.to_node_id());
         let response = self.node.replica.raft.handle_transfer_leader(transfer).await.map_err(dead)?;
         Ok(Response::new(Frame { body: wire::encode_transfer_response(&response) }))

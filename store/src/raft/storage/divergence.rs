@@ -39,7 +39,8 @@ impl Replica {
 /// How two histories come to differ in `term`.
 pub(crate) fn cause(term: u64) -> String {
     if term == 0 {
-        return "the members were not all restored from the same backup with the same --bump-revision".to_owned();
+        return "the members were not all restored, or not from the same backup with the same --bump-revision"
+            .to_owned();
     }
     format!(
         "acknowledged writes were lost around term {term}, probably by members that started from old copies of their disks"

@@ -22,7 +22,14 @@ fn failed(error: impl ToString) -> Error {
 }
 
 /// Makes `me` the only member. `roster` is what the state has applied; `urls` are used if no membership has this member.
-pub(crate) async fn force_new_cluster(log: &Log, roster: Roster, me: u64, urls: Vec<String>) -> Result<(), Error> {
+/// `mark` is called before anything changes, if other voters may have committed entries that this member lacks.
+pub(crate) async fn force_new_cluster(
+    log: &Log,
+    roster: Roster,
+    me: u64,
+    urls: Vec<String>,
+    mark: impl FnOnce() -> std::io::Result<()>,
+) -> Result<(), Error> {
     let state = log.state();
     // Without a log there is nothing to keep, and the start is an ordinary one.
     let Some(last) = state.last.or(state.purged) else { return Ok(()) };
@@ -30,6 +37,9 @@ pub(crate) async fn force_new_cluster(log: &Log, roster: Roster, me: u64, urls: 
     let logged = simulated::blocking(move || newest_membership(&reader)).await.map_err(failed)??;
     let mut seats = logged.unwrap_or(roster.seats);
     let peer_urls = seats.remove(&me).map_or(urls, |seat| seat.peer_urls);
+    if seats.values().any(|seat| !seat.learner) {
+        mark().map_err(failed)?;
+    }
     let alone = wire::membership(&Seats::from([(me, Seat { peer_urls, learner: false })])).map_err(failed)?;
 
     let voted = state.vote.map(wire::decode_vote).transpose().map_err(failed)?;
@@ -46,7 +56,7 @@ pub(crate) async fn force_new_cluster(log: &Log, roster: Roster, me: u64, urls: 
     tracing::warn!(
         target: "raft",
         removed = seats.len(),
-        "forcing a new cluster of this member alone; if it lacks writes that clients have seen, restart those that watch or cache"
+        "forcing a new cluster of this member alone"
     );
     Ok(())
 }

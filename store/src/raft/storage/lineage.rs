@@ -79,6 +79,25 @@ impl Lineage {
         true
     }
 
+    /// Whether this history begins with a restore.
+    pub(crate) fn is_restored(&self) -> bool {
+        self.origin().is_some()
+    }
+
+    /// The lineage as its restore left it.
+    pub(crate) fn only_origin(&self) -> Option<Lineage> {
+        self.origin().map(|origin| Lineage(vec![*origin]))
+    }
+
+    fn origin(&self) -> Option<&Term> {
+        self.0.first().filter(|first| first.term == 0)
+    }
+
+    /// Whether both have begun, and a restore lies between them.
+    pub(crate) fn has_other_origin(&self, other: &Lineage) -> bool {
+        !self.0.is_empty() && !other.0.is_empty() && self.origin() != other.origin()
+    }
+
     /// Whether this entry is the first of a leader's term.
     pub(crate) fn begins_term(&self, term: u64, index: u64) -> bool {
         term > 0 && self.0.iter().any(|it| (it.term, it.first_index) == (term, index))

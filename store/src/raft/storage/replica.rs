@@ -1,12 +1,13 @@
 //! This member's copy of the log and the state, as the other parts use it.
 
 use std::pin::Pin;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::sync::watch;
+use tokio::sync::{SetOnce, watch};
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -46,6 +47,10 @@ pub(crate) struct Replica {
     pub(crate) fatal: Mutex<Option<String>>,
     /// Until when another member may be busy with a large delete that this one has seen.
     pub(crate) deletes_end: Mutex<Option<Instant>>,
+    /// Set once this member knows that its cluster will use no revision twice. Until then it proposes no write.
+    pub(crate) settled: SetOnce<()>,
+    /// Whether this member waits for the cluster version that a jump of the revision needs.
+    pub(crate) wants_jump: AtomicBool,
 }
 
 impl Replica {

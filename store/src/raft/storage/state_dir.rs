@@ -77,7 +77,9 @@ impl StateDir {
             let path = path.to_owned();
             move |source| Error::Io { operation, path, source }
         };
-        fs::create_dir_all(root).map_err(io("create", root))?;
+        std::os::unix::fs::DirBuilderExt::mode(fs::DirBuilder::new().recursive(true), 0o700)
+            .create(root)
+            .map_err(io("create", root))?;
         let named = match fs::read_to_string(root.join("CURRENT")) {
             Ok(name) => Some(parse(name.trim()).ok_or_else(|| Error::Current(root.join("CURRENT")))?),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,

@@ -9,6 +9,7 @@
 //! **Rollbacks.** A member that starts from an old copy of its disk lacks entries that it acknowledged, and its vote could
 //! elect a leader that lacks them too. A leader's calls name the last entry that the member acknowledged. Until its log
 //! reaches that entry again, it votes as if it still had it, and does not campaign.
+//! A member that knows its directory to be a copy abstains until it has learnt what it may have acknowledged.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
@@ -36,6 +37,7 @@ pub(crate) struct Voting {
     record: Mutex<Record>,
     pauses: Mutex<usize>,
     is_stopping: AtomicBool,
+    abstains: AtomicBool,
     /// When this member last granted a pre-vote to a candidate that goes first.
     rival_seen: Mutex<Option<Instant>>,
     replica: OnceLock<Weak<Replica>>,
@@ -91,8 +93,8 @@ impl Pause {
 impl Voting {
     pub(crate) fn new(log: Log, timing: Timing) -> Result<Arc<Self>, wire::Error> {
         let record = Mutex::new(log.state().vote.map(Record::decode).transpose()?.unwrap_or_default());
-        let (pauses, is_stopping, rival_seen, replica) = Default::default();
-        Ok(Arc::new(Self { log, timing, record, pauses, is_stopping, rival_seen, replica }))
+        let (pauses, is_stopping, abstains, rival_seen, replica) = Default::default();
+        Ok(Arc::new(Self { log, timing, record, pauses, is_stopping, abstains, rival_seen, replica }))
     }
 
     /// Call before openraft runs.
@@ -212,14 +214,31 @@ impl Voting {
         drop(self.write(&record));
     }
 
-    pub(crate) fn may_campaign(&self) -> bool {
-        self.record().forgotten.is_none()
+    pub(crate) fn abstain(&self) {
+        self.abstains.store(true, Ordering::Release);
     }
 
-    /// The response to a candidate whose log does not reach an entry that this member has forgotten.
+    pub(crate) fn abstains(&self) -> bool {
+        self.abstains.load(Ordering::Acquire)
+    }
+
+    /// The member may have acknowledged entries up to `acknowledged`.
+    pub(crate) fn end_abstention(&self, acknowledged: Option<LogId>) {
+        let mut record = self.record();
+        // It stays in memory: after a restart the directory is still a copy, unless the member has caught up.
+        record.forgotten = record.forgotten.max(acknowledged);
+        self.abstains.store(false, Ordering::Release);
+    }
+
+    pub(crate) fn may_campaign(&self) -> bool {
+        !self.abstains() && self.record().forgotten.is_none()
+    }
+
+    /// The response to a candidate whose log does not reach an entry that this member has forgotten, or may have.
     pub(crate) fn reject_if_behind(&self, request: &VoteRequest) -> Option<VoteResponse> {
         let record = self.record();
         let vote = record.vote.unwrap_or(Vote::new(0, 0));
-        (request.last_log_id < record.forgotten).then(|| VoteResponse::new(vote, record.forgotten, false))
+        let is_rejected = self.abstains() || request.last_log_id < record.forgotten;
+        is_rejected.then(|| VoteResponse::new(vote, record.forgotten.max(self.last_log_id()), false))
     }
 }

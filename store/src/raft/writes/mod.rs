@@ -69,6 +69,8 @@ impl Writes {
 
     /// For the leader's own commands on leases.
     pub(super) async fn propose(&self, command: Command, trace: &Trace) -> Result<Applied, Unserved> {
+        // An expiry makes a revision.
+        self.replica.shutdown.run_until_cancelled(self.replica.settled.wait()).await.ok_or(Unserved::Stopped)?;
         let reply = self.submit(self.admit(command)?, trace).await?;
         reply.into_applied().ok_or(Unserved::Timeout)
     }

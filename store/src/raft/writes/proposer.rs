@@ -24,6 +24,8 @@ use crate::raft::base::consensus::Unserved;
 use crate::raft::base::trace::{Progress, Trace};
 use crate::raft::storage::answers::Waiter;
 
+/// How late tokio's timer may be.
+const TIMER_SLACK: std::time::Duration = std::time::Duration::from_millis(2);
 /// An entry is closed when it has this many bytes, so that one entry never starves apply.
 const ENTRY_BYTES_MAX: usize = 1 << 20;
 
@@ -117,13 +119,25 @@ impl Queue {
 
     /// Waits until the next entry has `commands` or is full, but not beyond `deadline`.
     async fn gather(&self, commands: usize, deadline: Instant) {
-        let gathered = async {
+        let gathered = async |commands| {
             while self.open_commands().is_some_and(|open| open < commands) {
                 self.filled.notified().await;
             }
         };
-        if deadline > Instant::now() {
-            tokio::time::timeout_at(deadline, gathered).await.ok();
+        gathered(commands.min(1)).await;
+        let left = deadline.saturating_duration_since(Instant::now());
+        if left.is_zero() {
+            return;
+        }
+        // tokio's timer rounds up by as much as a whole commit takes. A thread is exact, and too costly while many commands come.
+        if left < TIMER_SLACK && self.open_commands() == Some(1) && !crate::simulated::here() {
+            tokio::select! {
+                biased;
+                () = gathered(commands) => {}
+                _ = fairlead_task::spawn_blocking(move || std::thread::sleep(left)) => {}
+            }
+        } else {
+            tokio::time::timeout_at(deadline, gathered(commands)).await.ok();
         }
     }
 

@@ -1,9 +1,11 @@
 //! Raises the cluster version: the leader does so to the lowest version that its members report, from version 3 on.
 //!
 //! A founder that has never started counts as version 3. It has no data yet, and is admitted only with at least that version.
-//! With an archive it counts as current: the archive needs that version, and must not wait for a machine that is down.
+//! With an archive, or before a jump of the revision, it counts as current: those need that version, and must not wait for a
+//! machine that is down.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -82,7 +84,8 @@ async fn next_version(writes: &Writes, except: Option<u64>) -> Option<u32> {
     }
     // A member may have been stopped and replaced by an older binary since its last call.
     let versions = join_all(others.iter().map(|id| writes.peers.probe(*id, writes.replica.timing.election))).await;
-    let unstarted = if writes.replica.archiving.is_configured() { version::CURRENT } else { version::OPERATIONS };
+    let is_urgent = writes.replica.archiving.is_configured() || writes.replica.wants_jump.load(Ordering::Relaxed);
+    let unstarted = if is_urgent { version::CURRENT } else { version::OPERATIONS };
     // A new leader may not have applied the entry with which a member published itself.
     if versions.contains(&None) && (least > unstarted || !writes.reads.lead_barrier().await) {
         return None;

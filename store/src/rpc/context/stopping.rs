@@ -52,7 +52,7 @@ impl Context {
         tokio::select! {
             biased;
             _ = timeout(Context::DRAIN_MAX, finished) => {}
-            () = without_leader(self.consensus.watch_leader(), LEADER_WAIT_MAX) => {}
+            () = without_leader(self.consensus.watch_leader(), LEADER_WAIT_MAX, || self.consensus.is_handing_over()) => {}
             () = self.shutdown.cancelled() => {}
         }
     }

@@ -3,15 +3,26 @@
 //! Calls with the same lease share a key, and a paused member may clean up long after its client has retried elsewhere. So a call
 //! that finds the key of a waiting call writes it again, and a clean-up requires the key to be as its own call wrote it.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use fairlead_proto::etcd::mvccpb::KeyValue;
 use fairlead_proto::served::etcdserverpb as pb;
 use fairlead_task::SpawnBoxed as _;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
+use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::Status;
 
-use super::{Place, created_at, delete, first, get, one, put, read, run, wait_for_turn};
+use super::{Place, created_at, delete, first, get, of_a_client, one, put, read, run, wait_for_turn};
+use crate::auth::Credentials;
 use crate::rpc::Context;
+use crate::rpc::status::STOPPED;
+
+/// How long a clean-up is repeated, as when there is no leader, and how often.
+const CLEAN_UP_MAX: Duration = Duration::from_secs(60);
+const CLEAN_UP_PAUSE: Duration = Duration::from_millis(200);
 
 pub(crate) struct Waiter {
     ctx: Context,
@@ -21,12 +32,29 @@ pub(crate) struct Waiter {
     pub(crate) revision: i64,
     /// The revision at which it wrote the key, for as long as it has to wait.
     waiting_since: Option<i64>,
+    /// A planned stop waits for the clean-up too.
+    call: TaskTrackerToken,
 }
 
 impl Waiter {
     /// Creates the key of `lease` under `name` with `value`, or takes over the one that exists.
     pub(crate) async fn join(ctx: &Context, name: &[u8], lease: i64, value: Option<Bytes>) -> Result<Waiter, Status> {
-        let (prefix, key) = (super::prefix(name), super::key(name, lease));
+        let (own, prefix, key) = (ctx.clone(), super::prefix(name), super::key(name, lease));
+        let ((tell, told), call) = (oneshot::channel(), ctx.stopping().calls.token());
+        // In a task, so that a call that is cancelled before it has learnt its place still gives it up.
+        ctx.tasks().spawn_boxed(async move {
+            drop(tell.send(Waiter::take_place(&own, (prefix, key), lease, value, call).await))
+        });
+        told.await.map_err(|_| STOPPED)?
+    }
+
+    async fn take_place(
+        ctx: &Context,
+        (prefix, key): (Bytes, Bytes),
+        lease: i64,
+        value: Option<Bytes>,
+        call: TaskTrackerToken,
+    ) -> Result<Waiter, Status> {
         loop {
             let create = pb::TxnRequest {
                 compare: vec![created_at(&key, 0)],
@@ -49,7 +77,7 @@ impl Waiter {
                 }
             }
             let (place, waiting_since) = (Place { key, created }, must_wait.then_some(written));
-            return Ok(Waiter { ctx: ctx.clone(), prefix, place, revision: placed.revision, waiting_since });
+            return Ok(Waiter { ctx: ctx.clone(), prefix, place, revision: placed.revision, waiting_since, call });
         }
     }
 
@@ -59,6 +87,10 @@ impl Waiter {
             return Ok(Some(self.revision));
         }
         let turn = wait_for_turn(&self.ctx, &self.prefix, &self.place).await?;
+        self.ctx
+            .access()
+            .and_then(|access| access.write_keys(std::slice::from_ref(&self.place.key)))
+            .map_err(of_a_client)?;
         self.waiting_since = None;
         Ok(turn)
     }
@@ -97,12 +129,18 @@ async fn may_be_cleaned_up(ctx: &Context, prefix: &Bytes, own: &KeyValue) -> boo
 impl Drop for Waiter {
     fn drop(&mut self) {
         let Some(written) = self.waiting_since else { return };
-        let (ctx, key, txn) = (self.ctx.clone(), self.place.key.clone(), self.clean_up(written));
+        let (key, txn, call) = (self.place.key.clone(), self.clean_up(written), self.call.clone());
+        // The caller may have lost its rights.
+        let ctx = self.ctx.with_caller(Credentials::of_root());
         self.ctx.tasks().spawn_boxed(async move {
-            if let Err(status) = run(&ctx, txn).await {
-                let key = key.escape_ascii();
-                tracing::warn!(%key, %status, "failed to delete a waiter's key; it remains until its lease expires");
-            }
-        });
+    let (_call, began) = (call, Instant::now());
+    while let Err(status) = run(&ctx, txn.clone()).await {
+        if began.elapsed() >= CLEAN_UP_MAX || ctx.shutdown.run_until_cancelled(sleep(CLEAN_UP_PAUSE)).await.is_none() {
+            let key = key.escape_ascii();
+            tracing::warn!(%key, %status, "failed to delete a waiter's key; it remains until its lease expires");
+            break;
+        }
+    }
+});
     }
 }

@@ -70,6 +70,10 @@ fn replay<'h>(settled: &mut Settled, log: &Log<'h>) -> Vec<Slot<'h>> {
                     settled.store.skip_to(logged.entry.revision.unwrap_or(0).saturating_add(1));
                     continue;
                 }
+                Change::Jump { known, to } => {
+                    settled.store.jump(*known, *to);
+                    continue;
+                }
                 Change::Refused(_) | Change::Other(_) => continue,
             };
             let Some(applied) = applied.filter(|applied| applied.changed) else { continue };

@@ -33,6 +33,9 @@ pub(super) fn read(flags: &Settings, backup_retention: usize) -> Result<archive:
         return Err(Invalid::new("the name", problem, "production").at(flags.place("archive-name")));
     }
     let key_file = Some(flags.text("archive-key-file")).filter(|text| !text.is_empty());
+    settings.is_plain =
+        key_file.is_some_and(|path| std::fs::metadata(path).is_ok_and(|it| it.is_file() && it.len() == 0));
+    let key_file = key_file.filter(|_| !settings.is_plain);
     let keys = key_file.map(|path| archive::Keys::read(path.as_ref())).transpose().map_err(|error| {
         Invalid::new("the key", error.to_string(), "a file from age-keygen").at(flags.place("archive-key-file"))
     })?;

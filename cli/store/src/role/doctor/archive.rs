@@ -38,7 +38,8 @@ fn grade(report: &Report) -> Vec<Check> {
     let repair = Advice::new("saving a backup by hand, then removing this cause", runbook::FAILING_ARCHIVE);
     let problems = report.problems.iter().map(|it| check(it).raise(Level::Fail, repair.clone()));
     let attend = Advice::new("looking up this finding in the runbook's table", runbook::ARCHIVE_WARNING);
-    let warnings = report.warnings.iter().map(|it| check(it).raise(Level::Warn, attend.clone()));
+    let level = |warning: &str| if warning.starts_with(Report::NO_RESPONSE) { Level::Unchecked } else { Level::Warn };
+    let warnings = report.warnings.iter().map(|it| check(it).raise(level(it), attend.clone()));
     let summary = match (report.revision.zip(report.age_seconds), &report.timeline) {
         (Some((revision, age)), Some(timeline)) => {
             let form = if report.is_encrypted { "encrypted" } else { "not encrypted" };

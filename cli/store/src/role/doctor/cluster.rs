@@ -93,7 +93,7 @@ async fn check_member(each: &Surveyed, release: &Release, connection: &Connectio
             Ok(sample) => checks.extend(network::grade(&url, &sample, config)),
             Err(error) => checks.push(
                 Check::new("round-trip", &url, format!("not measured: {error:#}"))
-                    .raise(Level::Warn, "running this with a member's own flags, which measures the peer URLs"),
+                    .raise(Level::Unchecked, "running this with a member's own flags, which measures the peer URLs"),
             ),
         }
     }

@@ -11,11 +11,11 @@ use crate::program;
 use crate::role::member::location::{Location, is_blank};
 use crate::role::runbook;
 
-/// The error is a warning that says why there is no stopped member to check.
+/// The error says why there is no stopped member to check.
 pub(super) fn check(location: &Location) -> Result<Vec<Check>, Check> {
     let directory = location.data_dir.display();
     let unchecked = |why: String, advice: &str| {
-        Check::new("data", &directory, format!("not checked: {why}")).raise(Level::Warn, advice)
+        Check::new("data", &directory, format!("not checked: {why}")).raise(Level::Unchecked, advice)
     };
     let stopped = match location.open() {
         Ok(stopped) => stopped,

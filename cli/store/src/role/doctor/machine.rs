@@ -88,7 +88,7 @@ fn free_space(directory: &Path, config: &Config) -> Check {
     match rustix::fs::statvfs(directory) {
         Ok(found) => grade_free_space(directory, found.f_bavail.saturating_mul(found.f_frsize), config),
         Err(error) => {
-            Check::new("disk", directory.display(), error).raise(Level::Warn, "checking the free space with df")
+            Check::new("disk", directory.display(), error).raise(Level::Unchecked, "checking the free space with df")
         }
     }
 }

@@ -1,7 +1,7 @@
 //! `fairlead doctor`: checks a machine against a member's settings, a stopped member's data, or a running cluster, and gives a verdict.
 //!
 //! Contacts only the addresses in the settings and those that the cluster lists. Writes nothing but one unnamed temporary file.
-//! Exit status: 0 if no check failed, 1 if one did, 2 for wrong settings.
+//! Exit status: 1 if a check failed, 2 for wrong settings, 3 if a check could not be made, and otherwise 0.
 
 mod advice;
 mod alarms;
@@ -55,7 +55,11 @@ pub(crate) fn run(args: &Args) -> ExitCode {
         }
     };
     let printed = print(&if args.json { report::json(&checks) } else { report::text(&checks) });
-    if report::verdict(&checks) == Level::Fail { ExitCode::FAILURE } else { printed }
+    match report::verdict(&checks) {
+        Level::Fail => ExitCode::FAILURE,
+        Level::Unchecked => ExitCode::from(3),
+        Level::Ok | Level::Warn => printed,
+    }
 }
 
 async fn check(args: &Args) -> anyhow::Result<Vec<Check>> {
@@ -84,7 +88,7 @@ async fn check(args: &Args) -> anyhow::Result<Vec<Check>> {
     } else if args.connection.has_endpoints() || (args.store.is_empty() && !has_member_variables()) {
         // A verdict on this machine alone would be taken for one on the store.
         let advice = Advice::new("setting --endpoints or ETCDCTL_ENDPOINTS", runbook::CONNECTION);
-        checks.push(Check::new("cluster", "not checked", "no endpoint is set").raise(Level::Warn, advice));
+        checks.push(Check::new("cluster", "not checked", "no endpoint is set").raise(Level::Unchecked, advice));
     }
     Ok(checks)
 }

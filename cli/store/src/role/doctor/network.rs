@@ -73,7 +73,7 @@ fn round_trip(url: &Url, time: Duration, config: &Config) -> Check {
 fn clock(url: &Url, offset: Option<Offset>) -> Check {
     let Some(Offset { min, max }) = offset else {
         return Check::new("clock", url, "not measured: the response has no Date header")
-            .raise(Level::Warn, "comparing the clocks by hand");
+            .raise(Level::Unchecked, "comparing the clocks by hand");
     };
     Check::new(
         "clock",

@@ -46,7 +46,7 @@ fn readiness(subject: &str, page: anyhow::Result<Vec<u8>>) -> Check {
     let failed = |why: &str| Check::new("ready", subject, why).raise(Level::Fail, advice::not_ready(why));
     let unchecked = |why: &str| {
         Check::new("ready", subject, format!("not checked: {why}"))
-            .raise(Level::Warn, "/readyz or /health at its HTTP URL")
+            .raise(Level::Unchecked, "/readyz or /health at its HTTP URL")
     };
     let page = match &page {
         Ok(page) => String::from_utf8_lossy(page),
@@ -73,21 +73,21 @@ fn compare(replica: &Replica, all: &[Replica], revision: i64) -> Check {
         }
         Err(error) if error.contains("not supported for learner") => {
             return check("not compared: a learner of etcd, or of Fairlead up to 0.5.0, serves no hash".to_owned())
-                .raise(Level::Warn, "upgrading this member, or `etcdctl member promote`");
+                .raise(Level::Unchecked, "upgrading this member, or `etcdctl member promote`");
         }
-        Err(error) => return check(format!("not compared: {error}")).raise(Level::Warn, again),
+        Err(error) => return check(format!("not compared: {error}")).raise(Level::Unchecked, again),
     };
     let hashes = all.iter().filter_map(|each| each.hash.as_ref().ok());
     let comparable = hashes.filter(|other| other.compact_revision == own.compact_revision);
     let (compared, equal) = (comparable.clone().count(), comparable.filter(|other| other.hash == own.hash).count());
     check(format!("{} at revision {revision}, on {equal} of {compared} comparable members", own.hash))
         .raise_if(equal <= compared / 2, Level::Fail, repair)
-        .raise_if(compared == 1 && all.len() > 1, Level::Warn, again)
+        .raise_if(compared == 1 && all.len() > 1, Level::Unchecked, again)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Level::{Fail, Ok as Pass, Warn};
+    use super::Level::{Fail, Ok as Pass, Unchecked};
     use super::*;
 
     #[test]
@@ -96,9 +96,9 @@ mod tests {
         let behind = || Err("required revision is a future revision".to_owned());
         for (page, hashes, expected) in [
             ("ok", [hash(1, 5), hash(1, 5), hash(2, 5)], [Pass, Pass, Fail]),
-            ("ok", [hash(1, 5), hash(2, 5), hash(3, 6)], [Fail, Fail, Warn]),
+            ("ok", [hash(1, 5), hash(2, 5), hash(3, 6)], [Fail, Fail, Unchecked]),
             ("ok", [hash(1, 5), hash(1, 5), behind()], [Pass, Pass, Fail]),
-            ("404 page not found", [hash(1, 5), hash(1, 5), behind()], [Pass, Pass, Warn]),
+            ("404 page not found", [hash(1, 5), hash(1, 5), behind()], [Pass, Pass, Unchecked]),
         ] {
             let all = hashes.map(|hash| Replica { ready: readiness("m", Ok(page.into())), hash });
             assert_eq!(all.each_ref().map(|each| compare(each, &all, 9).level), expected);

@@ -10,8 +10,9 @@ use crate::role::runbook;
 #[serde(rename_all = "lowercase")]
 pub(super) enum Level {
     Ok,
-    /// Also for a check that could not be made.
     Warn,
+    /// It could not be made.
+    Unchecked,
     Fail,
 }
 
@@ -63,7 +64,7 @@ pub(super) fn json(checks: &[Check]) -> String {
 }
 
 pub(super) fn text(checks: &[Check]) -> String {
-    let word = |level| ["ok", "warn", "FAIL"][level as usize];
+    let word = |level| ["ok", "warn", "skip", "FAIL"][level as usize];
     let lines = checks.iter().map(|Check { level, name, subject, finding, advice, runbook }| {
         let lines = [
             Some(format!("{:<5} {name:<12} {subject}: {finding}", word(*level))),
@@ -73,10 +74,15 @@ pub(super) fn text(checks: &[Check]) -> String {
         // Part of this text comes from the network.
         lines.into_iter().flatten().map(|line| line.replace(char::is_control, " ") + "\n").collect::<String>()
     });
-    let [passed, warnings, failed] =
-        [Level::Ok, Level::Warn, Level::Fail].map(|level| checks.iter().filter(|check| check.level == level).count());
+    let [passed, warnings, unchecked, failed] = [Level::Ok, Level::Warn, Level::Unchecked, Level::Fail]
+        .map(|level| checks.iter().filter(|check| check.level == level).count());
     let lines: String = lines.collect();
-    format!("{lines}\nverdict: {} (passed {passed}, warnings {warnings}, failed {failed})\n", word(verdict(checks)))
+    let unchecked = if unchecked > 0 { format!(", not checked {unchecked}") } else { String::new() };
+    let verdict = match verdict(checks) {
+        Level::Unchecked => "incomplete",
+        level => word(level),
+    };
+    format!("{lines}\nverdict: {verdict} (passed {passed}, warnings {warnings}, failed {failed}{unchecked})\n")
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ enum Command {
     Repair(Box<repair::Args>),
     /// Compare the survivors of a lost quorum, and print how to continue. Changes nothing.
     Recover(Box<recover::Args>),
-    /// Make a stopped learner a cluster of its own, with a bumped revision, after the site of its voters is lost.
+    /// Make a stopped learner a cluster of its own,  after the site of its voters is lost.
     PromoteStandby(Box<standby::Args>),
 }
 

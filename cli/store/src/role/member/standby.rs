@@ -1,6 +1,6 @@
 //! `fairlead member promote-standby`: makes a stopped learner a cluster of its own, after the site of its voters is lost.
 //!
-//! It is a salvage and a restore in place. The new token separates the two sites for good, and the bump their revisions.
+//! It is a salvage and a restore in place. The new token separates the two sites for good, and the jump their revisions.
 
 use std::io::{BufRead as _, IsTerminal as _, Read as _, Write as _};
 use std::path::PathBuf;
@@ -22,7 +22,7 @@ use super::recover;
 use crate::etcd_flags::Connection;
 use crate::program;
 use crate::role::runbook;
-use crate::role::snapshot::{Ends, Scratch, choose_revision, note_earlier_timelines};
+use crate::role::snapshot::{Ends, Scratch, known_revision, note_earlier_timelines};
 
 const CONFIRMATION: &str = "stopped";
 const ANSWER_BYTES_MAX: u64 = 256;
@@ -89,13 +89,14 @@ pub(super) fn run(args: &Args, runtime: &Runtime) -> Result<()> {
     }
 
     let known = revision.max(ends.revision).max(stopped.past().revision_max);
-    let (mut options, bumped) = (Options::default(), choose_revision(known, 1, location.server.is_some()));
-    options.bump_revision = bumped.abs_diff(revision);
+    let mut options = Options::default();
+    options.known_revision = known_revision(known, location.server.is_some());
+    options.compacts = true;
     location.replace(stopped, &file, &config, options)?;
     note_earlier_timelines(&location.data_dir, timeline.as_slice());
     writeln!(
         out,
-        "promoted the standby to a cluster of one; revision {revision} is now {bumped}, and marked as compacted"
+        "promoted the standby to a cluster of one; at its first start, it raises revision {revision} above any of the old site"
     )?;
     Ok(writeln!(out, "next, start it as usual, point all clients at it alone, and add members")?)
 }

@@ -194,7 +194,7 @@ fn restore(config: &Config, source: &Path, keeps_revision: bool, known: i64, fla
     let mut line = vec!["snapshot".to_owned(), "restore".to_owned()];
     // The operator's flags come first, so that they cannot override the others.
     line.extend_from_slice(flags);
-    line.extend((!keeps_revision).then(|| "--raise-revision".to_owned()));
+    line.push(if keeps_revision { "--keep-revision" } else { "--drop-history" }.to_owned());
     line.extend([
         format!("--known-revision={known}"),
         format!("--data-dir={}", config.data_dir.display()),

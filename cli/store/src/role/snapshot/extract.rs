@@ -41,5 +41,5 @@ pub(super) fn run(flags: &Extract, form: Form, keys: &Keys, out: &mut impl Write
         return Ok(writeln!(out, "{json}")?);
     }
     writeln!(out, "{shown} has {}", describe(&extracted))?;
-    Ok(writeln!(out, "for clients of the old cluster, restore it with --bump-revision {bump} --mark-compacted")?)
+    Ok(writeln!(out, "if you restore it into etcd, add --bump-revision {bump} --mark-compacted")?)
 }

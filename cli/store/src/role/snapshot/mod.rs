@@ -11,7 +11,7 @@ mod hold;
 mod list;
 mod output;
 mod restore;
-mod revision;
+
 mod save;
 mod source;
 mod status;
@@ -25,7 +25,8 @@ use fairlead_store::archive::{Keys, unpack_backup};
 
 pub(crate) use ends::Ends;
 pub(crate) use output::{Column, Form, print};
-pub(crate) use revision::choose as choose_revision;
+pub(crate) use restore::known_revision;
+
 pub(crate) use source::Scratch;
 
 /// Saves, verifies or restores a snapshot.

@@ -13,13 +13,14 @@ use fairlead_store::archive::{self, Extracted, Keys, NamedPoint, Point};
 use fairlead_store::config::{Config, InitialCluster, Invalid, Url};
 use fairlead_store::data_dir::initial_ids;
 use fairlead_store::data_dir::{Occupant, has_member, occupant};
+use fairlead_store::jump::SHORT_REVISIONS_END;
 use fairlead_store::recovery::{Past, Stopped, directory_flags, quoted};
 use fairlead_store::restore::{self, Error, Options, restore_with};
 use fairlead_store::snapshot_file::Summary;
 use serde_json::json;
 
+use super::Ends;
 use super::source::{PointFlags, Scratch, Source, archive_of, describe};
-use super::{Ends, revision};
 use crate::etcd_flags::UNSTARTED;
 use crate::role::member::location::Location;
 
@@ -55,16 +56,19 @@ pub(crate) struct Restore {
     /// This member's peer URLs, as listed in --initial-cluster.
     #[arg(long, default_value = "http://localhost:2380", value_parser = urls)]
     initial_advertise_peer_urls: Urls,
-    /// Add this to the revision, so that it is above any that clients have seen. Requires --mark-compacted.
-    /// With an archive or --to-revision, a safe bump is the default.
+    /// Add this to the revision, as etcdutl does. Requires --mark-compacted. Not needed: the restored cluster raises its
+    /// revision above any that clients have seen.
     #[arg(long, default_value_t = 0)]
     bump_revision: u64,
-    /// For `fairlead server`: use its default bump, also above this revision.
+    /// For `fairlead server`: the highest revision in its source.
     #[arg(long, hide = true, conflicts_with = "bump_revision")]
-    bump_above: Option<i64>,
-    /// For a pod: use the default bump for a snapshot too.
+    server_revision: Option<i64>,
+    /// For a pod: drop the history of a snapshot too.
     #[arg(long, hide = true)]
-    raise_revision: bool,
+    drop_history: bool,
+    /// For a pod: continue at the snapshot's revision.
+    #[arg(long, hide = true)]
+    keep_revision: bool,
     /// For a pod: a revision that its archive or its former data show.
     #[arg(long, hide = true, default_value_t = 0)]
     known_revision: i64,
@@ -119,7 +123,7 @@ pub(crate) fn run(flags: &Restore, keys: &Keys, out: &mut impl Write) -> Result<
     let past = replaced(flags, &config, stopped.as_ref()).with_context(failed)?;
     let (file, extracted) = match source {
         Source::File(file) if flags.point.point() == Point::Newest && flags.point.timeline.is_none() => {
-            flags.bump_above.inspect(|newest| warn_of_higher(past.revision, *newest));
+            flags.server_revision.inspect(|newest| warn_of_higher(past.revision, *newest));
             (file, None)
         }
         source => {
@@ -135,22 +139,17 @@ pub(crate) fn run(flags: &Restore, keys: &Keys, out: &mut impl Write) -> Result<
             (file, Some(extracted))
         }
     };
-    let known = extracted.as_ref().map_or(0, |it| it.newest_revision).max(past.revision).max(flags.known_revision);
-    if flags.bump_revision == 0 && (extracted.is_some() || flags.bump_above.is_some() || flags.raise_revision) {
-        let from = extracted.as_ref().map(|it| Ok(it.revision));
-        let from = from.unwrap_or_else(|| restore::revision_of(&file, flags.skip_hash_check)).with_context(failed)?;
-        let archived = archive_of(&flags.file).map_or(0, |(at, _)| Ends::read(Destination::open(&at), None).revision);
-        let known = [from, past.revision_max, archived].into_iter().chain(flags.bump_above).fold(known, i64::max);
-        let is_server = flags.bump_above.is_some() || location.server.is_some();
-        options.bump_revision = revision::choose(known, ids.len(), is_server).abs_diff(from);
-    }
+    let archived = archive_of(&flags.file).map_or(0, |(at, _)| Ends::read(Destination::open(&at), None).revision);
+    let in_source = extracted.as_ref().map(|it| it.newest_revision).max(flags.server_revision).unwrap_or(0);
+    let known = in_source.max(archived).max(past.revision_max).max(flags.known_revision);
+    options.known_revision = known_revision(known, flags.server_revision.is_some() || location.server.is_some());
+    options.compacts = extracted.is_some() || flags.server_revision.is_some() || flags.drop_history;
+    options.keeps_revision = flags.keep_revision;
     let summary = restore(flags, &file, &config, options, stopped).with_context(failed)?;
-    let first = summary.header.revision.saturating_add_unsigned(options.bump_revision);
-    // A salvaged backup has the writes in the log.
-    let possible = if flags.max_index.is_some() { 0 } else { past.revision_max };
-    revision::warn_of_repeats(first, options.bump_revision > 0, known, possible);
     let point = extracted.as_ref().and_then(Extracted::point);
     note_origin(flags, &config, &file, point.as_ref(), past);
+    archive::note_keys(&config.data_dir, keys)
+        .context("the data is restored, but its archive needs --archive-key-file")?;
     for (_, id, urls) in &ids {
         super::log("added member", &json!({"added-peer-id": format!("{id:x}"), "added-peer-peer-urls": urls}));
     }
@@ -165,7 +164,11 @@ pub(crate) fn run(flags: &Restore, keys: &Keys, out: &mut impl Write) -> Result<
         config.name
     )?;
     if options.bump_revision > 0 {
-        writeln!(out, "bumped the revision to {first} and marked it as compacted")?;
+        let bumped = summary.header.revision.saturating_add_unsigned(options.bump_revision);
+        writeln!(out, "bumped the revision to {bumped} and marked it as compacted")?;
+    }
+    if !options.keeps_revision {
+        writeln!(out, "at its first start, the cluster raises the revision above any that clients have seen")?;
     }
     if let Some(extracted) = extracted {
         writeln!(out, "the data is {}", describe(&extracted))?;
@@ -173,11 +176,9 @@ pub(crate) fn run(flags: &Restore, keys: &Keys, out: &mut impl Write) -> Result<
             let same = point.map_or(format!("--to-revision {}", extracted.revision), |it| {
                 format!("--to-point {}", quoted(&it.to_string()))
             });
-            writeln!(
-                out,
-                "restore the other members with:\n  {same} --bump-revision {} --mark-compacted",
-                options.bump_revision
-            )?;
+            let bump = Some(options.bump_revision).filter(|bump| *bump > 0);
+            let bump = bump.map(|bump| format!(" --bump-revision {bump} --mark-compacted")).unwrap_or_default();
+            writeln!(out, "restore the other members with:\n  {same}{bump}")?;
         }
     }
     if flags.replace {
@@ -194,6 +195,21 @@ pub(crate) fn run(flags: &Restore, keys: &Keys, out: &mut impl Write) -> Result<
         quoted(&config.initial_cluster_token)
     )?;
     Ok(())
+}
+
+/// The revision above which a restored cluster begins. A server's store has always counted microseconds, which have 16 digits.
+pub(crate) fn known_revision(seen: i64, is_server: bool) -> i64 {
+    if is_server {
+        return seen.max(SHORT_REVISIONS_END);
+    }
+    if seen >= SHORT_REVISIONS_END {
+        eprintln!(
+            "warning: the new revision will have more than 14 digits, which clients in Lua cannot send; the highest in the \
+             source, the archive and the replaced data is {seen}. If that is another cluster's, which shares the archive, \
+             restore a file from `snapshot extract` instead. See docs/point-in-time.md#the-new-revision"
+        );
+    }
+    seen
 }
 
 fn config(flags: &Restore) -> Config {

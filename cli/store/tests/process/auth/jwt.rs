@@ -4,7 +4,7 @@ use fairlead_chaos_tests::cluster::process::Target;
 use fairlead_tls::pem;
 
 use super::message::{key, message, name, password};
-use super::session::{DENIED, OK, OLD_REVISION, ROOT_PASSWORD, Session, etcd_is_3_4, start};
+use super::session::{BAD_TOKEN, DENIED, OK, OLD_REVISION, ROOT_PASSWORD, Session, etcd_is_3_4, start};
 
 /// The value of `--auth-token` with one file of the TLS crate's test keys.
 pub(super) fn options(method: &str, option: &str, file: &str) -> String {
@@ -65,5 +65,5 @@ async fn a_member_with_only_the_public_key_verifies_and_does_not_issue() {
     // To the verifier, this token is like one from before a restore: its revision has not been reached.
     root.must("Auth/RoleAdd", name("another")).await;
     let ahead = issuer.root().await.at(&verifying.client_urls()[0]);
-    assert_eq!(ahead.outcome("KV/Put", key("a")).await, OLD_REVISION);
+    assert_eq!(ahead.outcome("KV/Put", key("a")).await, BAD_TOKEN);
 }

@@ -6,6 +6,7 @@ mod management;
 mod matrix;
 mod message;
 mod races;
+mod revocation;
 mod session;
 mod settings;
 

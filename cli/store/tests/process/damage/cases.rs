@@ -50,6 +50,10 @@ impl Tree {
         while let Some(directory) = pending.pop() {
             for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
                 pending.extend(path.is_dir().then(|| path.clone()));
+                // Files that are put back stand for those that were damaged in place, and not for a copy.
+                if path.ends_with("BIRTH") {
+                    continue;
+                }
                 found.insert(path.clone(), path.is_file().then(|| fs::read(path).unwrap()));
             }
         }

@@ -51,7 +51,7 @@ pub(super) async fn cors(seen: &mut Seen) {
         [("OPTIONS /v3/kv/range", 200), ("POST /v3/kv/range", 200), ("OPTIONS /x", 200), ("GET /x", 404)]
     {
         assert_eq!(from("http://b.example:8080", line), (status, Some("http://b.example:8080".to_owned())), "{line}");
-        seen.check(&node, "cors", from("https://a.example.org", line) == (status, None));
+        seen.check(&node, "cors", from("https://a.example.org", line) == (403, None));
     }
     let preflight = request(node.client_port, "OPTIONS /v3/kv/put", "Origin: https://a.example\r\n", "");
     assert_eq!(preflight.headers["access-control-allow-headers"], "accept, content-type, authorization");

@@ -107,7 +107,7 @@ async fn a_member_that_was_restored_without_the_others_bump_exits() {
     }
     assert_eq!(servers[0].exit().await, Some(1));
     assert!(servers[0].log().contains("the same --bump-revision"), "{}", servers[0].log());
-    assert_eq!(servers[1].client().put(kv::put("k", "v")).await.unwrap().header.unwrap().revision, 1002);
+    assert!(servers[1].client().put(kv::put("k", "v")).await.unwrap().header.unwrap().revision > 1002);
 }
 
 #[tokio::test]

@@ -278,18 +278,9 @@ async fn a_lone_backup_restores_the_revisions_of_its_history() {
         let revoked = now.kvs.last().unwrap().lease;
         assert_eq!(restored.client().lease_time_to_live(revoked, false).await.unwrap().granted_ttl, 60);
         restored.stop(Signal::KILL).await;
-        // A lone member needs no trace of the first restore. Several go by the replaced data.
-        let again = format!("restore {} --to-revision {revision} {}", file.display(), restored.flags);
-        let several =
-            format!("--replace --initial-cluster-token=again --initial-cluster=a=http://a:1,m={}", restored.peer_url());
-        for flags in ["--data-dir=empty", &format!("{several} --name=m")] {
-            let printed = snapshot(&restored.path("."), &format!("{again} {flags}")).await.unwrap();
-            let new = printed.split_once("bumped the revision to ").unwrap().1.split(' ').next().unwrap();
-            assert!(
-                new.parse::<i64>().unwrap() > bumped && (flags.contains("empty") || new.ends_with("000000000")),
-                "{printed}"
-            );
-        }
+        // A second restore needs no trace of the first.
+        let again = Server::restored(&fairlead(), &file, &format!("--to-revision {revision}")).await;
+        assert!(again.client().range(kv::key("/")).await.unwrap().header.unwrap().revision > bumped);
     }
 }
 

@@ -11,6 +11,7 @@ mod disks;
 mod effects;
 mod harness;
 mod newer_etcd;
+mod omissions;
 mod replay;
 mod rolling;
 mod served;
@@ -31,5 +32,6 @@ fn seeds(quick: u64, all: u64) -> std::ops::Range<u64> {
 crate::flags::scenarios! {
     archive::backups_only => "archive-to archive-interval archive-retention";
     backups::scheduled_backups => "backup-dir backup-interval backup-retention";
+    omissions::dropped_v2_keys => "v2-deprecation";
     timelines::encryption => "archive-key-file archive-name";
 }

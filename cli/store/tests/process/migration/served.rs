@@ -18,8 +18,9 @@ pub(super) struct Served {
 }
 
 pub(super) async fn served(client: &etcd::Client) -> Served {
-    let revision = client.range(kv::key("/")).await.unwrap().header.unwrap().revision;
+    client.range(kv::key("/")).await.unwrap();
     let pb::HashKvResponse { hash, compact_revision, .. } = client.hash_kv(0).await.unwrap();
+    let revision = released::revision_before_jump(client, compact_revision).await;
     let oldest = compact_revision.max(1);
     let lists = [
         released::keys(client, revision).await.unwrap(),

@@ -94,6 +94,18 @@ async fn etcd_restores_an_empty_store_a_final_tombstone_and_a_bumped_revision() 
 
     let bumped = Server::restored(&fairlead(), &ours.path("saved.db"), BUMP).await;
     assert_eq!(served(&bumped.client()).await.compact_revision, revision + 1000);
+    // etcd knows no jump, so it compacts at the end of ours.
+    bumped.save("").await;
+    let (theirs, ours_served) = (
+        Server::restored(&etcd, &bumped.path("saved.db"), "").await,
+        bumped.client().range(kv::prefix("/")).await.unwrap(),
+    );
+    let (revision, listed) =
+        (ours_served.header.unwrap().revision, theirs.client().range(kv::prefix("/")).await.unwrap());
+    assert_eq!((listed.header.unwrap().revision, listed.kvs), (revision, ours_served.kvs));
+    let skipped = theirs.client().range(pb::RangeRequest { revision: revision - 1, ..kv::key("/") }).await;
+    assert!(skipped.unwrap_err().message().contains("compacted"));
+    bumped.client().compact(pb::CompactionRequest { revision, physical: true }).await.unwrap();
     assert_restores(&bumped).await;
 
     if !ours.etcdutl(&etcd, "snapshot restore --help").await.unwrap().contains("--bump-revision") {
@@ -105,7 +117,9 @@ async fn etcd_restores_an_empty_store_a_final_tombstone_and_a_bumped_revision() 
     theirs.save("").await;
     let back = Server::restored(&fairlead(), &theirs.path("saved.db"), "").await;
     let expected = served(&theirs.client()).await;
-    assert_eq!((served(&back.client()).await, revision + 2000), (served(&theirs.client()).await, expected.revision));
+    assert_eq!((served(&back.client()).await, revision + 1000), (served(&theirs.client()).await, expected.revision));
+    let revision = back.client().status().await.unwrap().header.unwrap().revision;
+    back.client().compact(pb::CompactionRequest { revision, physical: true }).await.unwrap();
     assert_restores(&back).await;
 }
 
@@ -132,7 +146,10 @@ async fn etcdutl_restores_hashes_and_defragments_the_files_of_a_stopped_member()
     let hashed = format!("{}, {}, {}\n", expected.hash, expected.revision, expected.compact_revision);
     for stopped in [&server, &copy] {
         stopped.etcdutl(&ours, "defrag --data-dir data").await.unwrap();
-        assert_eq!(stopped.etcdutl(&ours, &format!("hashkv {database}")).await.unwrap(), hashed);
+        assert_eq!(
+            stopped.etcdutl(&ours, &format!("hashkv {database} --rev {}", expected.revision)).await.unwrap(),
+            hashed
+        );
     }
     assert!(size() < before);
     assert!(server.etcdutl(&ours, &format!("hashkv {database} --rev 2")).await.unwrap_err().contains("compacted"));

@@ -46,8 +46,8 @@ async fn a_copy_of_an_idle_member_begins_its_own_timeline() {
     original.signal(Signal::CONT);
     copy.flags += " --backup-interval=1s --archive-retention=1";
     start(std::slice::from_mut(&mut copy), &archive).await;
-    copy.client().delete_range(kv::delete_prefix("/")).await.unwrap();
-    assert!(eventually(async || ranges(&archive).await.last().is_some_and(|it| it["firstRevision"] == 3)).await);
+    let revision = copy.client().delete_range(kv::delete_prefix("/")).await.unwrap().header.unwrap().revision;
+    assert!(eventually(async || ranges(&archive).await.last().is_some_and(|it| it["firstRevision"] == revision)).await);
     copy.stop(Signal::TERM).await;
     original.stop(Signal::TERM).await;
 

@@ -108,7 +108,7 @@ async fn a_running_cluster_with_mutual_tls_passes_from_inside_and_outside() {
 async fn without_endpoints_or_settings_the_verdict_is_not_ok() {
     let node = Node::new("http", "");
     for line in ["", "--endpoints=", "--endpoints= --data-dir=d"] {
-        assert_eq!(doctor(&node, line).await.1("cluster"), ["warn"], "{line}");
+        assert_eq!(doctor(&node, line).await.1("cluster"), ["unchecked"], "{line}");
     }
     assert!(doctor(&node, "--data-dir=d").await.1("cluster").is_empty());
     let of_member = finish(fairlead(&node, "doctor").env("ETCD_NAME", "a")).await.stdout;

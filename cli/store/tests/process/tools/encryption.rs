@@ -1,9 +1,8 @@
 //! The archive's encryption across changes of keys and restores, as the log and `doctor` report it.
 
 use fairlead_etcd_client::kv;
-use rustix::process::Signal;
 
-use super::{alone, archived, cluster, eventually, fairlead, finish, run, shell, url};
+use super::{alone, archived, cluster, eventually, fairlead, finish, run, shell, stop, url};
 use crate::node::Node;
 use crate::released::unpack;
 
@@ -27,11 +26,6 @@ async fn doctor_says(node: &Node, text: &str) -> String {
     };
     assert!(eventually(has_text).await, "{text}: {report}\n{}", node.log());
     report
-}
-
-async fn stop(node: &mut Node) {
-    node.signal(Signal::TERM);
-    node.exit().await;
 }
 
 /// Starts `node` on `directory`, and returns how its new timeline's first backup begins.
@@ -92,7 +86,7 @@ async fn a_cluster_that_is_restored_from_a_file_keeps_the_keys_of_its_own_timeli
     {
         run(&node, &format!("{restore} {source} --data-dir={directory}"), 0, "restored").await;
         assert_eq!(first_backup(&mut node, directory).await, "age-encryption", "{source}");
-        assert!(node.log().contains("keeps the keys of this cluster's earlier timeline"), "{}", node.log());
+        assert!(node.log().contains("keeps its earlier keys"), "{}", node.log());
         node.kill().await;
     }
 

@@ -1,16 +1,21 @@
 //! Discovery, `member`, `snapshot save`, `doctor`, `--memory-mlock`, and the start under Debian's systemd unit.
 
+mod archive_health;
 mod directories;
 mod discovery;
 mod doctor;
 mod encryption;
+mod exposure;
 mod memory;
+mod past;
 mod quorum;
 mod recover;
 mod replace;
 mod revisions;
 mod salvage;
+mod space;
 mod standby;
+mod stops;
 mod systemd;
 mod undelete;
 
@@ -93,6 +98,20 @@ async fn archived(node: &Node, revision: i64) {
         listed.contains(&end)
     };
     assert!(eventually(is_there).await, "{revision}: {listed}\n{}", node.log());
+}
+
+async fn start_all(nodes: &mut [Node]) {
+    for node in &mut *nodes {
+        node.spawn().await;
+    }
+    for node in &*nodes {
+        node.ready().await;
+    }
+}
+
+async fn stop(node: &mut Node) {
+    node.signal(rustix::process::Signal::TERM);
+    node.exit().await;
 }
 
 /// The flags with which a restore makes `node` a cluster of one.

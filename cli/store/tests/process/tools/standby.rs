@@ -73,7 +73,7 @@ async fn a_standby_is_promoted_once_and_only_when_its_voters_are_confirmed_to_be
         silent.local_addr().unwrap()
     );
     let printed = shell(&standby, &format!("env -i {bucket} $0 {confirmed} --archive=s3://bucket 2>&1")).await;
-    assert!(printed.contains("it has taken over 5 s") && printed.contains("revision 2 is now"), "{printed}");
+    assert!(printed.contains("it has taken over 5 s") && printed.contains("raises revision 2 above"), "{printed}");
     run(&standby, &confirmed, 1, "as after a promotion").await;
 
     standby.start().await;

@@ -19,6 +19,11 @@ use crate::raft::peers::messages::Bulletin;
 use crate::raft::peers::vitals::{Problem, Vitals};
 use priority::Losses;
 
+/// The election timeouts after which a transfer counts as failed.
+const HANDOVER_ELECTIONS: u32 = 3;
+/// How long clients may take to learn of its end.
+const HANDOVER_REST: std::time::Duration = std::time::Duration::from_millis(200);
+
 /// The latest findings.
 #[derive(Default)]
 pub(super) struct Fitness {
@@ -37,6 +42,8 @@ struct State {
     leader_applied: u64,
     priority: u32,
     losses: Losses,
+    /// The term that a leader is handing over, and until when that may take.
+    handover: Option<(u64, Instant)>,
     full_voters: Option<Vec<u64>>,
 }
 
@@ -60,7 +67,11 @@ impl Fitness {
 
     /// `leader` leads `term`.
     pub(super) fn elected(&self, term: u64, leader: u64) {
-        self.state().losses.elected(term, leader, Instant::now());
+        let (mut state, now) = (self.state(), Instant::now());
+        state.losses.elected(term, leader, now);
+        if let Some((_, until)) = state.handover.as_mut().filter(|(from, _)| *from < term) {
+            *until = (now + HANDOVER_REST).min(*until);
+        }
     }
 }
 
@@ -73,7 +84,20 @@ impl Leadership {
         let (vitals, priority, full_voters) = (state.vitals, state.priority, state.full_voters.clone());
         drop(state);
         let (uptime, unreachable) = (self.heard.uptime(), self.peers.unreachable());
-        Bulletin { vitals, leads, leaderless_term, stopping, priority, uptime, full_voters, unreachable }
+        let is_settling = !self.replica.settled.initialized();
+        let can_archive = Some(self.replica.archiving.is_configured());
+        Bulletin {
+            vitals,
+            leads,
+            leaderless_term,
+            stopping,
+            is_settling,
+            can_archive,
+            priority,
+            uptime,
+            full_voters,
+            unreachable,
+        }
     }
 
     pub(crate) fn vitals(&self) -> Vitals {
@@ -92,6 +116,17 @@ impl Leadership {
     /// The leader of `term` is handing over to `target`.
     pub(crate) fn transferring(&self, term: u64, target: u64) {
         self.fitness.state().losses.transferring(term, target);
+    }
+
+    /// The target of a transfer from `term` is known to be there.
+    pub(crate) fn expect_leader(&self, term: u64) {
+        self.fitness.state().handover =
+            Some((term, Instant::now() + HANDOVER_ELECTIONS * self.replica.timing.election));
+    }
+
+    /// Whether a missing leader is explained by a transfer.
+    pub(crate) fn is_handing_over(&self) -> bool {
+        self.fitness.state().handover.is_some_and(|(_, until)| Instant::now() < until)
     }
 
     /// Sets `--leader-priority`.

@@ -1,4 +1,5 @@
-//! When a healthy leader hands over to a voter with a higher `--leader-priority`. No I/O and no clock.
+//! When a healthy leader hands over to a voter with a higher `--leader-priority`, or with an archive that it lacks.
+//! No I/O and no clock.
 //!
 //! The voter must have been fit to lead in every survey for a while. That delay doubles each time it loses the leadership
 //! again or fails to take it over, so a preferred member that keeps failing does not take the cluster down with it each time.
@@ -96,7 +97,7 @@ impl Preferred {
             let fit_for = (now - self.0[&id]).min(report.uptime);
             let is_skipped = planted::is(NamedBug::PriorityWithoutDelay);
             let delay = if is_skipped { Duration::ZERO } else { losses.delay(id, now, survey.election) };
-            (report.priority, Reverse(delay.saturating_sub(fit_for)), id)
+            (report.rank(), Reverse(delay.saturating_sub(fit_for)), id)
         });
         // A higher priority that is almost due is waited for, which saves a second transfer.
         let (_, Reverse(wait), id) = waits.filter(|(_, Reverse(wait), _)| *wait <= 2 * survey.election).max()?;

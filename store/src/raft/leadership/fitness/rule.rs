@@ -20,8 +20,17 @@ pub(super) struct Report {
     pub(super) stopping: bool,
     /// A transfer to it has just failed.
     pub(super) is_held_back: bool,
+    /// It writes an archive when it leads.
+    pub(super) can_archive: bool,
     pub(super) priority: u32,
     pub(super) uptime: Duration,
+}
+
+impl Report {
+    /// Of the fit voters, the highest should lead. Only a leader archives, so that comes before the operator's wish.
+    pub(super) fn rank(&self) -> (bool, u32) {
+        (self.can_archive, self.priority)
+    }
 }
 
 /// The voters as their leader sees them.
@@ -70,7 +79,7 @@ impl Survey {
         };
         self.reports()
             .filter(|(id, it)| self.could_succeed(*id, it) && is_fitter(it))
-            .min_by_key(|(_, it)| (it.vitals.problem(self.election), Reverse((it.priority, it.vitals.sync.position))))
+            .min_by_key(|(_, it)| (it.vitals.problem(self.election), Reverse((it.rank(), it.vitals.sync.position))))
             .map(|(id, _)| (id, problem))
     }
 
@@ -102,7 +111,7 @@ impl Survey {
         let is_fit =
             |it: &Vitals| it.problem(self.election).is_none() && it.sync.slowest.max(it.apply.slowest) <= self.election;
         self.reports()
-            .filter(|(id, it)| it.priority > own.priority && is_fit(&it.vitals) && self.could_succeed(*id, it))
+            .filter(|(id, it)| it.rank() > own.rank() && is_fit(&it.vitals) && self.could_succeed(*id, it))
             .filter(|(id, it)| self.cuts_nobody_off(*id, it))
             .collect()
     }

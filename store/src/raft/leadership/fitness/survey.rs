@@ -69,6 +69,7 @@ async fn keep_surveying(leadership: &Leadership) {
         let own = Report {
             vitals: leadership.fitness.vitals(),
             priority: leadership.fitness.priority(),
+            can_archive: leadership.replica.archiving.is_configured(),
             ..Report::default()
         };
         survey.voters.entry(me).and_modify(|known| *known = Some(own));
@@ -92,7 +93,7 @@ async fn report_of(leadership: &Leadership, id: u64, applied: u64, dials: Dials)
     let (me, election) = (leadership.replica.me, leadership.replica.timing.election);
     let deadline = if dials == Dials::All { election / 2 } else { election };
     let (mut unreachable, bulletin) = leadership.peers.survey(id, &leadership.bulletin(), dials, deadline).await?;
-    let Bulletin { vitals, stopping, priority, uptime, unreachable: by_probes, .. } =
+    let Bulletin { vitals, stopping, can_archive, priority, uptime, unreachable: by_probes, .. } =
         bulletin.unwrap_or_else(|| Bulletin { vitals: Vitals::assumed(election), ..Bulletin::default() });
     // Its probes are older than the calls that it has just made.
     if dials == Dials::Caller && unreachable.is_empty() && !planted::is(NamedBug::PriorityIgnoresLinks) {
@@ -100,7 +101,8 @@ async fn report_of(leadership: &Leadership, id: u64, applied: u64, dials: Dials)
     }
     let is_held_back = leadership.fitness.state().losses.holds_back(id, Instant::now(), election);
     let keeps_up = vitals.apply.position >= applied;
-    Some(Report { vitals, unreachable, keeps_up, stopping, is_held_back, priority, uptime })
+    let can_archive = can_archive.unwrap_or(leadership.replica.archiving.is_configured());
+    Some(Report { vitals, unreachable, keeps_up, stopping, is_held_back, can_archive, priority, uptime })
 }
 
 /// Whether `successor` is still preferred after every member has dialled every other.
@@ -158,7 +160,7 @@ async fn hand_over(leadership: &Leadership, survey: &Survey, preferred: &mut Pre
         tracing::warn!(target: "raft", %to, %reason, "transferring leadership to a fitter member");
         return transfer::begin(leadership, successor).await;
     }
-    tracing::info!(target: "raft", %to, "transferring leadership to a member with a higher priority");
+    tracing::info!(target: "raft", %to, "transferring leadership to a member with a higher priority, or with an archive");
     let begun = transfer::begin_when_ready(leadership, successor, 3 * survey.election).await;
     if let Err(error) = &begun {
         tracing::warn!(target: "raft", %to, %error, "gave up a leadership transfer before its target had caught up");

@@ -1,0 +1,149 @@
+//! An archive that reports health can be restored, to the right point, and stays encrypted.
+
+use std::time::Duration;
+
+use fairlead_etcd_client::kv;
+
+use super::{alone, archived, cluster, eventually, fairlead, finish, run, shell, start_all, stop, url};
+use crate::node::Node;
+
+const ARCHIVE: &str = "--data-dir=d --unsafe-no-fsync --archive-to=archive --archive-interval=100ms";
+const SECRET: &str = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
+
+async fn put(node: &Node, value: &'static str) -> i64 {
+    node.client().put(kv::put("key", value)).await.unwrap().header.unwrap().revision
+}
+
+async fn files(node: &Node, pattern: &str) -> Vec<String> {
+    shell(node, &format!("ls -d {pattern} 2>/dev/null || true")).await.lines().map(str::to_owned).collect()
+}
+
+fn damage(node: &Node, file: &str) {
+    let mut bytes = std::fs::read(node.path(file)).unwrap();
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    std::fs::write(node.path(file), bytes).unwrap();
+}
+
+/// Whether the newest backup in `archive` is encrypted, once the member has written one since its start.
+async fn encrypts(node: &Node, archive: &str) -> bool {
+    assert!(node.logs(&["archived a backup"]).await, "{}", node.log());
+    let newest = files(node, &format!("{archive}/*/backups/*.db")).await.pop().unwrap();
+    std::fs::read(node.path(&newest)).unwrap().starts_with(b"age-encryption")
+}
+
+#[tokio::test]
+async fn only_an_empty_key_file_ends_the_encryption() {
+    let mut node = Node::new("http", &format!("{ARCHIVE} --archive-key-file=key --backup-interval=1s"));
+    shell(&node, &format!("echo {SECRET} >key; touch empty")).await;
+    node.start().await;
+    archived(&node, put(&node, "secret").await).await;
+    stop(&mut node).await;
+    node.add("--archive-key-file=");
+    node.start().await;
+    assert!(encrypts(&node, "archive").await);
+
+    for format in ["etcd", "zstd"] {
+        run(
+            &node,
+            &format!("snapshot save {format} --format={format} --endpoints={}", url(node.client_port)),
+            0,
+            "saved",
+        )
+        .await;
+    }
+    for source in ["archive", "etcd", "zstd"] {
+        stop(&mut node).await;
+        run(
+            &node,
+            &format!("snapshot restore {source} --key-file=key --data-dir={source}.d {}", alone(&node)),
+            0,
+            "restored",
+        )
+        .await;
+        node.add(&format!("--data-dir={source}.d --archive-to={source}.other"));
+        node.start().await;
+        assert!(encrypts(&node, &format!("{source}.other")).await, "{source}");
+    }
+    stop(&mut node).await;
+    node.add("--archive-key-file=empty");
+    node.start().await;
+    assert!(!encrypts(&node, "zstd.other").await);
+}
+
+#[tokio::test]
+async fn a_good_backup_does_not_expire_in_favour_of_damaged_ones() {
+    let mut node = Node::new("http", &format!("{ARCHIVE} --backup-interval=1s --archive-retention=3"));
+    node.start().await;
+    archived(&node, put(&node, "kept").await).await;
+    let mut known = files(&node, "archive/*/backups/*.db").await;
+    let (good, mut damaged) = (known.last().unwrap().clone(), 0);
+    let goes_on = eventually(async || {
+        for file in files(&node, "archive/*/backups/*.db").await {
+            if !known.contains(&file) {
+                damage(&node, &file);
+                known.push(file);
+                damaged += 1;
+            }
+        }
+        damaged >= 7
+    });
+    assert!(goes_on.await, "{}", node.log());
+    node.kill().await;
+    assert!(node.path(&good).exists() && node.log().contains("its checksum is wrong"), "{}", node.log());
+    run(&node, "snapshot extract archive newest.db", 0, "has revision 2 ").await;
+}
+
+#[tokio::test]
+async fn the_doctor_finds_a_damaged_segment_and_a_backup_follows() {
+    let mut node = Node::new("http", &format!("{ARCHIVE} --archive-interval=2s"));
+    node.start().await;
+    assert!(node.logs(&["archived a backup"]).await, "{}", node.log());
+    archived(&node, put(&node, "first").await).await;
+    let segment = files(&node, "archive/*/changes/*-rev2.seg").await.remove(0);
+    archived(&node, put(&node, "second").await).await;
+    damage(&node, &segment);
+    let report = finish(&mut fairlead(&node, &format!("doctor --endpoints={}", url(node.client_port)))).await;
+    assert!(report.status == Some(1) && report.stdout.contains("its checksum is wrong"), "{report:?}");
+    assert!(eventually(async || !files(&node, "archive/*/backups/*-rev3.db").await.is_empty()).await);
+    run(&node, "snapshot extract archive newest.db", 0, "has revision 3 ").await;
+}
+
+#[tokio::test]
+async fn a_time_is_refused_if_the_clock_was_set_forward_during_a_stop() {
+    let library = shell(&Node::new("http", ""), "ls /usr/lib/*/faketime/libfaketimeMT.so.1").await;
+    let mut node = Node::new("http", ARCHIVE);
+    let variables = [("LD_PRELOAD", library.trim()), ("FAKETIME", "-1h"), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")];
+    node.environment.extend(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    node.start().await;
+    archived(&node, put(&node, "wanted").await).await;
+    let time = shell(&node, "date -u +%FT%T.%3NZ").await;
+    archived(&node, put(&node, "mistake").await).await;
+    stop(&mut node).await;
+    node.environment.clear();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    node.start().await;
+    archived(&node, put(&node, "later").await).await;
+    run(&node, &format!("snapshot extract archive point.db --to-time={time}"), 1, "--to-").await;
+}
+
+#[tokio::test]
+async fn a_leader_without_an_archive_hands_over_to_a_member_with_one() {
+    let mut nodes = cluster::<3>();
+    nodes.iter_mut().for_each(|node| node.add("--heartbeat-interval=100 --election-timeout=1000"));
+    nodes[0].add(ARCHIVE);
+    nodes[1].add("--leader-priority=5");
+    start_all(&mut nodes[1..]).await;
+    nodes[0].start().await;
+    archived(&nodes[0], put(&nodes[1], "value").await).await;
+}
+
+#[tokio::test]
+async fn an_encrypted_backup_of_0_6_0_stays_encrypted_at_another_destination() {
+    let (mut node, fixture) = (Node::new("http", ARCHIVE), crate::released::unpack("2220ecaf/encrypted"));
+    let (from, member) = (fixture.path().display(), alone(&node));
+    let restore = format!("etcd snapshot restore --key-file={from}/m1.key --data-dir=d {member}");
+    shell(&node, &format!("cp $(ls {from}/m1.archive/*/backups/* | head -n 1) lone.db; {restore} lone.db")).await;
+    node.start().await;
+    assert!(encrypts(&node, "archive").await);
+}

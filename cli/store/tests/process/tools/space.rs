@@ -1,0 +1,98 @@
+//! Requests and compactions that need more memory or disk than a member has.
+
+use fairlead_etcd_client::kv;
+use fairlead_proto::etcd::etcdserverpb as pb;
+use pb::request_op::Request;
+use rand::{Rng as _, SeedableRng as _};
+use tokio::process::Command;
+
+use super::{eventually, shell};
+use crate::node::Node;
+
+fn op(request: Request) -> pb::RequestOp {
+    pb::RequestOp { request: Some(request) }
+}
+
+/// Puts 100 keys of the `batch` with random values of 8 kB.
+async fn put_batch(node: &Node, batch: u64) -> Result<pb::TxnResponse, fairlead_etcd_client::Error> {
+    let mut rng = rand::rngs::StdRng::seed_from_u64(batch);
+    let put = |at| {
+        let mut value = vec![0; 8000];
+        rng.fill_bytes(&mut value);
+        op(Request::RequestPut(kv::put(format!("k/{batch:03}/{at}"), value)))
+    };
+    node.client().txn(pb::TxnRequest { success: (0..100).map(put).collect(), ..Default::default() }).await
+}
+
+/// Starts `node` in a mount namespace in which `small` is a disk of `megabytes`. `false`: that is not possible here.
+async fn start_with_small_disk(node: &mut Node, megabytes: u32) -> bool {
+    let unshare = ["--mount", "--propagation=private", "--map-root-user"];
+    if !Command::new("unshare").args(unshare).arg("true").status().await.is_ok_and(|it| it.success()) {
+        fairlead_dev::skip!("no mount namespace can be created here");
+        return false;
+    }
+    let script = format!(r#"mkdir small; mount -t tmpfs -o size={megabytes}m tmpfs small; exec "$0" store "$@""#);
+    node.launch_with(Command::new("unshare").args(unshare).args(["sh", "-ec", &script, crate::PROGRAM])).await;
+    node.ready().await;
+    true
+}
+
+#[tokio::test]
+async fn a_transaction_that_reads_all_keys_many_times_is_refused() {
+    let mut node = Node::new("http", "--unsafe-no-fsync");
+    node.start().await;
+    for batch in 0..3 {
+        put_batch(&node, batch).await.unwrap();
+    }
+    let (client, list) = (node.client(), op(Request::RequestRange(kv::prefix("k/"))));
+    let txn = |success| pb::TxnRequest { success, ..Default::default() };
+    assert_eq!(client.txn(txn(vec![list.clone(); 3])).await.unwrap().responses.len(), 3);
+    let nested = op(Request::RequestTxn(txn(vec![list.clone(); 60])));
+    let writing = [vec![list.clone(); 100], vec![op(Request::RequestPut(kv::put("written", "")))]].concat();
+    for success in [vec![list; 100], vec![nested], writing] {
+        let refusal = client.txn(txn(success)).await.map(drop).unwrap_err();
+        assert!(refusal.message().contains("return more than 16 MiB"), "{refusal}");
+    }
+    assert_eq!(client.range(kv::key("written")).await.unwrap().count, 1);
+}
+
+#[tokio::test]
+async fn deleting_and_compacting_is_a_way_out_of_a_full_disk() {
+    let mut node = Node::new("http", "--data-dir=small/d --wal-dir=log --unsafe-no-fsync");
+    if !start_with_small_disk(&mut node, 300).await {
+        return;
+    }
+    let (client, mut batches) = (node.client(), 0);
+    while put_batch(&node, batches).await.is_ok() {
+        batches += 1;
+        // A member looks at its disk once a second.
+        tokio::time::sleep(std::time::Duration::from_millis(30)).await;
+    }
+    assert!(batches > 200, "{batches}");
+    let compact = async || {
+        let revision = client.status().await.unwrap().header.unwrap().revision;
+        client.compact(pb::CompactionRequest { revision, physical: true }).await.unwrap();
+    };
+    // The oldest values stay, so they have to be copied before anything is freed.
+    client.delete_range(kv::delete_prefix("k/1")).await.unwrap();
+    compact().await;
+    assert!(eventually(async || put_batch(&node, batches).await.is_ok()).await, "{}", node.log());
+    let kept = client.range(kv::prefix("k/001/")).await.unwrap();
+    assert!(kept.count == 100 && kept.kvs.iter().all(|kv| kv.value.len() == 8000));
+}
+
+#[tokio::test]
+async fn a_small_disk_of_the_log_does_not_keep_backups_from_the_archive() {
+    let flags =
+        "--data-dir=d --wal-dir=small/log --log-segment-bytes=1MiB --snapshot-count=5 --snapshot-catchup-entries=1";
+    let mut node = Node::new("http", &format!("{flags} --unsafe-no-fsync --archive-to=archive --backup-interval=2s"));
+    if !start_with_small_disk(&mut node, 60).await {
+        return;
+    }
+    let mut revision = 0;
+    for batch in 0..40 {
+        revision = put_batch(&node, batch).await.unwrap().header.unwrap().revision;
+    }
+    let has_backup = async || shell(&node, "ls -R archive").await.contains(&format!("rev{revision}.db"));
+    assert!(eventually(has_backup).await, "{}", node.log());
+}
