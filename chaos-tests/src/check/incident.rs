@@ -117,9 +117,13 @@ pub(super) fn is_overlapped(evidence: &Evidence<'_>, fault: &Injected<'_>, from:
 
 /// Whether the harness rolled a member's data directory back between two moments.
 pub(super) fn was_rolled_back(evidence: &Evidence<'_>, member: u64, from: Mark, to: Mark) -> bool {
-    let key = register(ROLLED_BACK, member);
+    was_set(evidence, &register(ROLLED_BACK, member), from, to)
+}
+
+/// Whether the harness has written a register between two marks.
+pub(super) fn was_set(evidence: &Evidence<'_>, key: &str, from: Mark, to: Mark) -> bool {
     let mut between = evidence.registers.ops.iter().filter(|op| (from..to).contains(&op.invoked));
-    between.any(|op| admin::written(op.request, &key).is_some())
+    between.any(|op| admin::written(op.request, key).is_some())
 }
 
 fn deadlines(evidence: &Evidence<'_>, kinds: &[&str]) -> Findings {

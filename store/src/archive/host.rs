@@ -147,7 +147,7 @@ impl Host for Running {
     }
 
     fn origin(&self) -> io::Result<migration::Origin> {
-        let mut origin = self.feed.origin()?;
+        let mut origin = migration::Origin::of_state(&*self.feed.engine().snapshot()).map_err(io::Error::other)?;
         if origin.recipients.is_empty() {
             origin.recipients = restored::keys(&self.data_dir)?;
         }

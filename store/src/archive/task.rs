@@ -126,7 +126,7 @@ impl Archiver {
         let (metrics, interval) = (Metrics::register(ctx.metrics.registry())?, options.archive.interval);
         let Some(destination) = options.archive.destination.clone() else { return Ok(archiver) };
         if !options.archive.recipients.is_empty()
-            && let Err(error) = feed.note_keys(&options.archive.recipients)
+            && let Err(error) = crate::migration::Origin::note_keys(&*feed.engine(), &options.archive.recipients)
         {
             tracing::warn!(target: "archive", %error, "cannot note the keys for the first backups");
         }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backend::Backend;
 use super::{Error, buckets, is_database};
-use crate::engine::{self, Batch, Family, Snapshot};
+use crate::engine::{self, Batch, Engine, Family, Snapshot};
 use crate::{meta, snapshot_file};
 
 const NAME_BYTES_MAX: usize = 64;
@@ -43,6 +43,14 @@ impl Origin {
         }
         let kept = state.get(Family::Meta, meta::ARCHIVE_ORIGIN)?;
         Ok(kept.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default())
+    }
+
+    /// Until the archive has a record, backups take their keys from this member's own.
+    pub(crate) fn note_keys(engine: &dyn Engine, recipients: &[String]) -> Result<(), engine::Error> {
+        let origin = Origin { recipients: recipients.to_vec(), ..Origin::of_state(&*engine.snapshot())? };
+        let mut batch = Batch::default();
+        batch.put(Family::Meta, meta::ARCHIVE_ORIGIN, serde_json::to_vec(&origin).expect("strings are JSON"));
+        engine.write(batch)
     }
 
     /// Puts it in place of the archive's record.
@@ -111,7 +119,6 @@ fn timeline_in_snapshot_file(backup: &Path) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::Engine as _;
     use crate::engine::mem::MemEngine;
     use crate::snapshot_file::Header;
 

@@ -55,16 +55,8 @@ impl Feed {
         self.replica.archiving.is_enabled.store(has_changes, Relaxed);
     }
 
-    pub(crate) fn origin(&self) -> io::Result<crate::migration::Origin> {
-        crate::migration::Origin::of_state(&*self.state.engine().snapshot()).map_err(io::Error::other)
-    }
-
-    /// Until the archive has a record, backups take their keys from this member's own.
-    pub(crate) fn note_keys(&self, recipients: &[String]) -> io::Result<()> {
-        let (engine, mut batch) = (self.state.engine(), crate::engine::Batch::default());
-        let origin = crate::migration::Origin { recipients: recipients.to_vec(), ..self.origin()? };
-        batch.put(crate::engine::Family::Meta, meta::ARCHIVE_ORIGIN, serde_json::to_vec(&origin)?);
-        engine.write(batch).map_err(io::Error::other)
+    pub(crate) fn engine(&self) -> Arc<dyn crate::engine::Engine> {
+        self.state.engine()
     }
 
     /// Lets the entries before `next` go.
