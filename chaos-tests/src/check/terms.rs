@@ -8,8 +8,7 @@ use super::external::has_several_members;
 use super::incident::{was_rolled_back, was_set};
 use super::verdict::{Findings, Verdict};
 use crate::history::MemberStep;
-use crate::history::admin::WIPED;
-use crate::history::admin::register;
+use crate::history::admin::{WIPED, register};
 
 pub(super) fn check(evidence: &Evidence<'_>) -> Verdict {
     let mut findings = Findings::default();
