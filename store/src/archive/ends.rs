@@ -64,11 +64,8 @@ fn end_of(destination: &Destination, name: String, is_listed: bool) -> io::Resul
     }))
 }
 
-/// The highest revision in the timelines of `epoch`, or without one in those of the cluster with this id. Blocks.
-pub(crate) fn highest_revision(destination: &Destination, cluster_id: u64, epoch: Option<u64>) -> io::Result<i64> {
-    let Some(epoch) = epoch else {
-        return Ok(newest_of_cluster(destination, cluster_id, None)?.map_or(0, |end| end.revision));
-    };
+/// The highest revision in the timelines of `epoch`. Blocks.
+pub(crate) fn highest_revision(destination: &Destination, epoch: u64) -> io::Result<i64> {
     let prefix = format!("{TIMELINE_PREFIX}{epoch:016x}");
     let mut highest = 0;
     for name in destination.directories()?.into_iter().filter(|name| name.starts_with(&prefix)) {

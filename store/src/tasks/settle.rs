@@ -24,6 +24,8 @@ use crate::{archive, simulated};
 
 /// How long a start waits for the backups' directory and for the archive.
 const LOOKUP_MAX: Duration = Duration::from_secs(2);
+/// The same after a restore, when they may be all that shows the revisions that were lost.
+const MARKED_LOOKUP_MAX: Duration = Duration::from_secs(30);
 
 const RETRY: Duration = Duration::from_millis(50);
 
@@ -65,7 +67,8 @@ async fn renew_birth(ctx: &Context, node: &Handle, past: &Past) {
 
 async fn settle(ctx: &Context, node: &Handle, past: &Past) -> Result<(), Unserved> {
     // Read first, so that nothing in them is ahead of this member unless the cluster has lost it.
-    let (outside, caught_up) = tokio::join!(biased; outside_revision(ctx, node), catch_up(node, past));
+    let (outside, caught_up) =
+        tokio::join!(biased; outside_revision(ctx, node, past.mark.is_some()), catch_up(node, past));
     caught_up?;
     node.catch_up().await?;
     let revision = ctx.mvcc.revision();
@@ -151,7 +154,7 @@ async fn catch_up(node: &Handle, past: &Past) -> Result<(), Unserved> {
 }
 
 /// The highest revision of this cluster in the scheduled backups and in the archive.
-async fn outside_revision(ctx: &Context, node: &Handle) -> io::Result<i64> {
+async fn outside_revision(ctx: &Context, node: &Handle, is_marked: bool) -> io::Result<i64> {
     let options = &ctx.extras().options;
     let ids: Vec<u64> = ctx.members.roster().seats.into_keys().chain([node.status().member]).collect();
     let backups = options.backup.directory.clone().map(|path| archive::detached(move || highest_revision(&path, &ids)));
@@ -164,6 +167,13 @@ async fn outside_revision(ctx: &Context, node: &Handle) -> io::Result<i64> {
         // A member that was killed may have its epoch only in the log.
         let epoch = ctx.members.request_epoch();
         let cluster = node.status().cluster;
+        // A restore begins another epoch, so what it has lost is in the timelines of earlier ones.
+        let read = move || {
+            let own = epoch.map_or(Ok(0), |epoch| archive::highest_revision(&destination, epoch))?;
+            let others =
+                (is_marked || epoch.is_none()).then(|| archive::newest_of_cluster(&destination, cluster, None));
+            Ok(others.transpose()?.flatten().map_or(own, |end| end.revision.max(own)))
+        };
         let served_meanwhile = async {
             if !node.has_settled_peer().await {
                 std::future::pending::<()>().await;
@@ -172,10 +182,11 @@ async fn outside_revision(ctx: &Context, node: &Handle) -> io::Result<i64> {
         tokio::select! {
             biased;
             () = served_meanwhile => Ok(0),
-            revision = archive::detached(move || archive::highest_revision(&destination, cluster, epoch)) => revision,
+            revision = archive::detached(read) => revision,
         }
     };
-    let both = timeout(LOOKUP_MAX, async { tokio::try_join!(biased; backed_up, archived) }).await;
+    let limit = if is_marked { MARKED_LOOKUP_MAX } else { LOOKUP_MAX };
+    let both = timeout(limit, async { tokio::try_join!(biased; backed_up, archived) }).await;
     let (backed_up, archived) = both.map_err(|_| io::Error::other("no response in time"))??;
     Ok(backed_up.max(archived))
 }

@@ -121,6 +121,19 @@ async fn a_server_s_store_counts_microseconds_and_a_later_restore_stays_above_it
     node.add("--data-dir=e");
     node.start().await;
     assert_not_reused(&node, seen).await;
+    node.kill().await;
+
+    // As if it was killed after it had begun an epoch of its own, and before its jump.
+    restore(&node, "saved.db --data-dir=f").await;
+    shell(&node, "cp f/member/JUMP mark").await;
+    node.add("--data-dir=f --archive-to=elsewhere");
+    node.start().await;
+    assert!(node.logs(&["archived a backup"]).await, "{}", node.log());
+    stop(&mut node).await;
+    shell(&node, "mv mark f/member/JUMP").await;
+    node.add("--archive-to=archive");
+    node.start().await;
+    assert_not_reused(&node, seen).await;
 }
 
 #[tokio::test]
