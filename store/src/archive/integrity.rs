@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::catalog::{Kind, Part, Timeline};
 use super::owner::CHECK_MAX;
+use super::record::Record;
 use super::segment::{SegmentFile, damaged};
 use super::task::{Member, detached};
 
@@ -23,8 +24,11 @@ const REREAD: Duration = Duration::from_secs(24 * 60 * 60);
 const CHECK_BYTES_MAX: u64 = 64 << 20;
 const CHECK_TIME_MAX: Duration = Duration::from_millis(1500);
 
-/// With a sentence about each.
-type Damaged = Vec<(Part, String)>;
+/// How many damaged files the record names.
+const RECORDED_MAX: usize = 64;
+
+/// The files that were read, with a sentence about each that is damaged.
+type Findings = Vec<(Part, Option<String>)>;
 
 fn checksums(timeline: &str) -> String {
     format!("{timeline}/checksums")
@@ -81,13 +85,14 @@ fn find_damage(
     destination: &Destination,
     timeline: &str,
     parts: impl IntoIterator<Item = Part>,
-) -> io::Result<Damaged> {
+) -> io::Result<Findings> {
     let mut found = Vec::new();
     for part in parts {
         match verify(destination, timeline, &part) {
-            Err(error) if error.kind() == ErrorKind::InvalidData => found.push((part, error.to_string())),
+            Err(error) if error.kind() == ErrorKind::InvalidData => found.push((part, Some(error.to_string()))),
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-            _ => {}
+            Err(_) => {}
+            Ok(()) => found.push((part, None)),
         }
     }
     Ok(found)
@@ -107,7 +112,7 @@ enum Goal {
 pub(super) struct Integrity {
     timeline: String,
     damaged: BTreeMap<Part, String>,
-    running: Option<(Goal, Instant, BoxFuture<'static, io::Result<Damaged>>)>,
+    running: Option<(Goal, Instant, BoxFuture<'static, io::Result<Findings>>)>,
     not_before: Option<Instant>,
     base: Option<u64>,
     newest: Option<(Part, u64, Instant)>,
@@ -116,11 +121,27 @@ pub(super) struct Integrity {
 }
 
 impl Integrity {
+    /// Begins a term with the damage that the leaders before have found.
+    pub(super) fn resume(&mut self, member: &Member, record: &Record) {
+        let parse = |name: &str| Part::parse(Kind::Backup, name).or_else(|| Part::parse(Kind::Segment, name));
+        if self.timeline != record.timeline {
+            *self = Integrity { timeline: record.timeline.clone(), ..Integrity::default() };
+        }
+        self.damaged.extend(record.damaged.iter().filter_map(|(name, text)| Some((parse(name)?, text.clone()))));
+        member.report_losses(self.losses(record.kept_from).collect(), false);
+    }
+
+    /// The value of [`Record::damaged`].
+    pub(super) fn recorded(&self) -> BTreeMap<String, String> {
+        let mut names: BTreeMap<_, _> = self.damaged.iter().map(|(part, text)| (part.name(), text.clone())).collect();
+        while names.len() > RECORDED_MAX {
+            names.pop_first();
+        }
+        names
+    }
+
     /// Takes the result of a job, and removes the damaged files from `timeline`, so that they count as lost.
     pub(super) fn collect(&mut self, member: &Member, timeline: &mut Timeline) {
-        if self.timeline != timeline.name {
-            *self = Integrity { timeline: timeline.name.clone(), ..Integrity::default() };
-        }
         if let Some((goal, began, job)) = &mut self.running
             && let Some(result) = job.now_or_never()
         {
@@ -136,14 +157,20 @@ impl Integrity {
     }
 
     /// Returns whether the files could be read. If not, that is a problem until the newest point has been read again.
-    fn add(&mut self, member: &Member, found: io::Result<Damaged>) -> bool {
+    fn add(&mut self, member: &Member, found: io::Result<Findings>) -> bool {
         member.health.update(|it| it.read_error = found.as_ref().err().map(ToString::to_string));
         let Ok(found) = found else {
             (self.newest, self.has_read_newest) = (None, false);
             return false;
         };
-        member.report_losses(found.iter().map(|(_, text)| text.clone()).collect(), false);
-        self.damaged.extend(found);
+        member.report_losses(found.iter().filter_map(|(_, text)| text.clone()).collect(), false);
+        for (part, damage) in found {
+            if let Some(text) = damage {
+                self.damaged.insert(part, text);
+            } else if let Some(text) = self.damaged.remove(&part) {
+                member.health.update(|it| it.losses.retain(|loss| *loss != text));
+            }
+        }
         true
     }
 
@@ -170,7 +197,7 @@ impl Integrity {
         self.begin(Goal::Base(index, base), move || {
             let listed = Timeline::list(&destination, name)?;
             if !listed.backups.contains(&base) {
-                return Ok(vec![(base, format!("{} is missing or cut", base.path(&listed.name)))]);
+                return Ok(vec![(base, Some(format!("{} is missing or cut", base.path(&listed.name))))]);
             }
             let segments =
                 listed.chain(&base).segments.into_iter().filter(|it| next.is_none_or(|next| it.first < next.end));
@@ -178,27 +205,31 @@ impl Integrity {
         });
     }
 
-    /// Begins to read those files of the newest point that have not been read for a day.
+    /// Begins to read those files of the newest point that have not been read for a day, and with its backup the damaged ones, which
+    /// may have been repaired.
     pub(super) fn read_newest(&mut self, member: &Member, timeline: &Timeline) {
         let Some(chain) = timeline.backups.last().map(|backup| timeline.chain(backup)) else { return };
         self.has_read_newest = true;
         let read = self.newest.filter(|(backup, _, at)| *backup == chain.backup && at.elapsed() < REREAD);
         let segments = chain.segments.into_iter().filter(move |it| read.is_none_or(|(_, end, _)| it.end > end));
-        let parts = read.is_none().then_some(chain.backup).into_iter().chain(segments);
+        let daily = read.is_none().then(|| self.damaged.keys().copied().chain([chain.backup]).collect::<Vec<_>>());
+        let parts = daily.into_iter().flatten().chain(segments);
         let (destination, name) = (member.target.destination.clone(), timeline.name.clone());
         let goal = Goal::Newest(chain.backup, chain.end, read.map_or_else(Instant::now, |(.., at)| at));
         self.begin(goal, move || find_damage(&destination, &name, parts));
     }
 
-    fn begin(&mut self, goal: Goal, job: impl FnOnce() -> io::Result<Damaged> + Send + 'static) {
+    fn begin(&mut self, goal: Goal, job: impl FnOnce() -> io::Result<Findings> + Send + 'static) {
         self.running = Some((goal, Instant::now(), detached(job).boxed()));
     }
 
     /// Reads as much of the newest point as a check may: its backup if that is small, and its segments from the last one back.
+    /// The damaged files follow.
     pub(super) async fn check(&mut self, member: &Member, timeline: &mut Timeline) {
         let Some(chain) = timeline.backups.last().map(|backup| timeline.chain(backup)) else { return };
         let (mut left, began) = (CHECK_BYTES_MAX, std::time::Instant::now());
-        let parts = [chain.backup].into_iter().chain(chain.segments.into_iter().rev());
+        let parts =
+            [chain.backup].into_iter().chain(chain.segments.into_iter().rev()).chain(self.damaged.clone().into_keys());
         let parts = parts.filter(move |it| left.checked_sub(it.bytes).inspect(|rest| left = *rest).is_some());
         let parts = parts.take_while(move |_| began.elapsed() < CHECK_TIME_MAX);
         let (destination, name) = (member.target.destination.clone(), timeline.name.clone());

@@ -1,4 +1,4 @@
-//! Every member tries the destination, so that wrong settings show before it leads.
+//! Every member tries the destination, so that wrong settings show before it leads, and a leader that has lost it finds a successor.
 
 use std::io;
 use std::time::Duration;
@@ -6,14 +6,21 @@ use std::time::Duration;
 use fairlead_destination::Destination;
 use tokio::time::Instant;
 
+use super::Health;
 use super::ledger::Ledger;
 use super::record::Published;
 use super::retention;
 use super::task::{Member, POLL, detached};
+use crate::raft::Feed;
 
 /// How often the destination is read, and how often while that fails or the timeline has no backup yet.
-const READ_EVERY: Duration = Duration::from_secs(60);
+const READ_EVERY: Duration = Duration::from_secs(20);
 const RETRY_EVERY: Duration = Duration::from_secs(5);
+
+/// For how long a success shows that the destination is reachable.
+const REACHABLE_FOR: Duration = Duration::from_secs(25);
+/// After how long without one a leader hands over. By then, an outage for all members has ended the others' successes too.
+const LOST_AFTER: Duration = Duration::from_secs(35);
 
 /// How often a small file is written and deleted, unless that fails.
 const WRITE_EVERY: Duration = Duration::from_secs(10 * 60);
@@ -21,24 +28,22 @@ const WRITE_EVERY: Duration = Duration::from_secs(10 * 60);
 /// How long a leader may take to publish a record that the members have agreed on.
 const PUBLISH_MAX: Duration = Duration::from_secs(10);
 
-/// The timeline's published record must be of `generation` or a later one. Returns the warnings. Blocks.
-fn probe(
-    destination: &Destination,
-    timeline: Option<&str>,
-    generation: u64,
-    file: Option<&str>,
-) -> io::Result<Vec<String>> {
-    let Some(timeline) = timeline else { return destination.directories().map(|_| Vec::new()) };
+/// What a member finds at a destination that it can use.
+#[derive(Default)]
+struct Probed {
+    /// That of the timeline's published record.
+    generation: Option<u64>,
+    warnings: Vec<String>,
+}
+
+/// Writes and deletes `file`. Blocks.
+fn probe(destination: &Destination, timeline: Option<&str>, file: Option<&str>) -> io::Result<Probed> {
+    let Some(timeline) = timeline else { return destination.directories().map(|_| Probed::default()) };
     let Some(published) = Published::fetch_intact(destination, timeline)? else {
         return Err(io::Error::other(format!(
             "{destination} lacks the record of {timeline}: it was emptied or unmounted, or the members do not share it"
         )));
     };
-    if published.record.generation < generation {
-        return Err(io::Error::other(format!(
-            "{destination} has an outdated record of {timeline}: the leader cannot write to it, or the members do not share it"
-        )));
-    }
     let hold = retention::hold_reason(destination)?;
     let mut warnings =
         Vec::from_iter(hold.map(|reason| format!("deletions are held ({reason}), so the archive grows")));
@@ -47,7 +52,18 @@ fn probe(
         destination.put(&path, "A member has tried the destination.\n".into())?;
         warnings.extend(destination.delete(&[path]).err().map(|error| format!("nothing can expire: {error}")));
     }
-    Ok(warnings)
+    Ok(Probed { generation: Some(published.record.generation), warnings })
+}
+
+/// Tells Raft whether this member reaches the destination.
+pub(super) async fn report_contact(feed: &Feed, health: &Health) {
+    let began = Instant::now();
+    loop {
+        let reached = health.read(|it| it.reached);
+        let is_reachable = reached.is_some_and(|at| at.elapsed() < REACHABLE_FOR);
+        feed.set_contact(is_reachable, reached.unwrap_or(began).elapsed() >= LOST_AFTER);
+        tokio::time::sleep(2 * POLL).await;
+    }
 }
 
 pub(super) async fn run(member: &Member) {
@@ -64,17 +80,25 @@ pub(super) async fn run(member: &Member) {
         let writes = timeline.is_some() && (is_asked || written.is_none_or(|at| at.elapsed() >= WRITE_EVERY));
         let (destination, name, file) =
             (member.target.destination.clone(), timeline.clone(), writes.then(|| file.clone()));
-        let result = detached(move || probe(&destination, name.as_deref(), due, file.as_deref())).await;
+        let result = detached(move || probe(&destination, name.as_deref(), file.as_deref())).await;
         if writes {
-            written = result.as_ref().is_ok_and(Vec::is_empty).then(Instant::now);
+            written = result.as_ref().is_ok_and(|it| it.warnings.is_empty()).then(Instant::now);
         }
-        let error = result.as_ref().err().map(ToString::to_string);
+        let reached = result.is_ok().then(Instant::now);
+        let error = match (&result, &timeline) {
+            (Ok(Probed { generation: Some(generation), .. }), Some(timeline)) if *generation < due => Some(format!(
+                "{} has an outdated record of {timeline}: the leader cannot write to it, or the members do not share it",
+                member.target.destination
+            )),
+            _ => result.as_ref().err().map(ToString::to_string),
+        };
         if let Some(error) = error.as_ref().filter(|_| member.health.read(|it| it.probe_error.is_none())) {
             tracing::error!(target: "archive", error, "this member cannot use the archive's destination");
         }
         let next = Instant::now() + if error.is_none() && timeline.is_some() { READ_EVERY } else { RETRY_EVERY };
         member.health.update(|it| {
-            (it.probe_error, it.probe_warnings, it.probed_check) = (error, result.unwrap_or_default(), check);
+            (it.probe_error, it.probe_warnings, it.probed_check) = (error, result.unwrap_or_default().warnings, check);
+            it.reached = reached.or(it.reached);
         });
         while Instant::now() < next && member.health.wanted_check() == check {
             tokio::time::sleep(2 * POLL).await;

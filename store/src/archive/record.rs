@@ -2,6 +2,7 @@
 //!
 //! The members agree on the [`Record`] in Raft. Its [`Published`] copy at the destination is for readers and for other clusters.
 
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 
 use bytes::Bytes;
@@ -61,6 +62,9 @@ pub(super) struct Record {
     pub(super) gaps: Vec<(u64, u64)>,
     /// In the order of the log.
     pub(super) breaks: Vec<Break>,
+    /// The names of the newest files that a leader has found damaged, each with a sentence about it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) damaged: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

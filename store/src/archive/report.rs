@@ -85,6 +85,8 @@ pub(super) struct Findings {
     pub(super) backup_error: Option<String>,
     pub(super) expiry_error: Option<String>,
     pub(super) read_error: Option<String>,
+    /// When this member last used the destination without an error.
+    pub(super) reached: Option<Instant>,
     pub(super) probe_error: Option<String>,
     pub(super) probe_warnings: Vec<String>,
     pub(super) vote_warnings: Vec<String>,

@@ -136,7 +136,7 @@ pub(super) async fn take_over(member: &Member, term: u64, past: Past<'_>, votes:
             if record.destination != destination {
                 member.metrics.gaps.inc();
                 tracing::error!(target: "archive", before = record.destination, destination, "the destination has changed, and lacks changes that were archived; all members need the same one");
-                (record.backups, record.gaps, record.breaks) = Default::default();
+                (record.backups, record.gaps, record.breaks, record.damaged) = Default::default();
                 (record.end, record.revision) = position;
             }
             record.end = record.end.max(host.archived());

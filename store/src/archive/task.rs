@@ -160,6 +160,7 @@ impl Archiver {
                 biased;
                 () = run => {}
                 () = hold_log(&host) => {}
+                () = probe::report_contact(&host.feed, &member.health) => {}
             }
         });
         Ok(archiver)
@@ -264,6 +265,9 @@ impl Member {
         loop {
             let (is_stopping, votes) = (stopping.is_cancelled(), votes.borrow().clone());
             let result = self.step(&mut writer, &mut lasting, &votes, is_stopping).await;
+            if result.is_ok() && writer.is_some() {
+                self.health.update(|it| it.reached = Some(Instant::now()));
+            }
             pause = if result.is_ok() { POLL } else { (2 * pause).min(RETRY_MAX) };
             // After a change of leader, the next one does the work.
             let error = result.err().filter(|_| is_stopping || self.host.status().leading.is_some());

@@ -52,8 +52,12 @@ pub(crate) fn read(member: &Path, log: &Path) -> Result<Option<Stored>, Problem>
             return Err(Problem::new(Part::Identity, Kind::Mismatch, &restoring, reason));
         }
         Ok(text) => text,
-        Err(_) if is_present(&path) || is_present(&member.join("state")) || has_files(log)? => {
+        Err(_) if is_present(&path) || is_present(&member.join("state")) => {
             return Err(problem(Kind::Missing, "there is a raft log or a database but no IDENTITY file".to_owned()));
+        }
+        Err(_) if has_files(log)? => {
+            let reason = format!("there is no IDENTITY file, but the raft log's directory {} has files", log.display());
+            return Err(problem(Kind::Missing, reason));
         }
         Err(_) => return Ok(None),
     };

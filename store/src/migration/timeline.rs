@@ -38,11 +38,16 @@ impl Origin {
 
     /// By the archive's record. Until there is one, by what a restore has left.
     pub(crate) fn of_state(state: &dyn Snapshot) -> Result<Origin, engine::Error> {
-        if let Some(origin) = state.get(Family::Meta, meta::ARCHIVE)?.and_then(|record| Origin::of_record(&record)) {
-            return Ok(origin);
-        }
-        let kept = state.get(Family::Meta, meta::ARCHIVE_ORIGIN)?;
-        Ok(kept.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default())
+        let origin = match (state.get(Family::Meta, meta::ARCHIVE)?, state.get(Family::Meta, meta::ARCHIVE_ORIGIN)?) {
+            (Some(record), _) => Origin::of_record(&record),
+            (None, Some(kept)) => serde_json::from_slice(&kept).ok(),
+            (None, None) => Some(Origin::default()),
+        };
+        // To take it for none would end the archive's encryption.
+        origin.ok_or_else(|| engine::Error::Io {
+            operation: "read",
+            reason: "the archive's record is malformed".to_owned(),
+        })
     }
 
     /// Until the archive has a record, backups take their keys from this member's own.
@@ -121,6 +126,16 @@ mod tests {
     use super::*;
     use crate::engine::mem::MemEngine;
     use crate::snapshot_file::Header;
+
+    #[test]
+    fn a_malformed_record_does_not_count_as_one_without_keys() {
+        for key in [meta::ARCHIVE, meta::ARCHIVE_ORIGIN] {
+            let (engine, mut batch) = (MemEngine::new(), Batch::default());
+            batch.put(Family::Meta, key, &br#"00000000{"recipients":["age1"#[..]);
+            engine.write(batch).unwrap();
+            assert!(Origin::of_state(&*engine.snapshot()).unwrap_err().to_string().contains("malformed"));
+        }
+    }
 
     #[test]
     fn compressed_snapshot_file_names_its_timeline() {

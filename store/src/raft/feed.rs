@@ -89,6 +89,12 @@ impl Feed {
         (count > 0 && self.replica.stamps() && self.leading().is_none()).then_some(newest.id)
     }
 
+    /// Says how this member fares with the destination, which decides whether it should lead.
+    pub(crate) fn set_contact(&self, is_reachable: bool, is_lost: bool) {
+        self.replica.archiving.is_reachable.store(is_reachable, Relaxed);
+        self.replica.archiving.is_lost.store(is_lost, Relaxed);
+    }
+
     /// The clock of the stamps.
     pub(crate) fn clock(&self) -> &crate::time::clock::Clock {
         &self.replica.archiving.clock

@@ -117,6 +117,18 @@ async fn keep_alives_that_arrive_together_are_renewed_in_bounded_batches() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stream_that_was_accepted_before_a_stop_has_its_first_request_answered() {
+    let (lease, _single) = service();
+    let late = |id| tokio::time::sleep(Duration::from_millis(100)).map(move |()| Ok(pb::LeaseKeepAliveRequest { id }));
+    let keeping =
+        KeepAlive::new(lease.ctx.clone(), stream::iter([1, 2]).then(late).boxed(), Box::pin(std::future::pending()));
+    lease.ctx.stopping().draining.cancel();
+    let mut responses = Box::pin(keeping.into_stream());
+    assert_eq!(responses.next().await.unwrap().unwrap().id, 1);
+    assert_refused(responses.next().await.unwrap(), Code::Unavailable, "etcdserver: server stopped");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_slow_renewal_is_overtaken_only_during_a_large_delete() {
     for (is_deleting, expected) in [(false, [1, 2]), (true, [2, 1])] {
         let (lease, single) = service();

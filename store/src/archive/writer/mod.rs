@@ -120,6 +120,7 @@ impl Writer {
 
             stepped: host.now(),
         };
+        lasting.integrity.resume(member, &record);
         member.health.update(|it| it.timeline = Some(record.timeline));
         writer.take_listing(member, &mut lasting.ledger).await?;
         Ok(writer)

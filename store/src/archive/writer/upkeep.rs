@@ -123,6 +123,7 @@ impl Writer {
             (record.backed_up, record.backup_recipients) = (record.running, backups.recipients);
         }
         record.adopt(votes);
+        record.damaged = integrity.recorded();
         if record.recipients != before.recipients {
             // The segments after a backup that is running get other keys.
             backups.recipients = MIXED_KEYS;

@@ -194,7 +194,7 @@ async fn successor(leadership: &Leadership, most: Duration) -> Option<(u64, bool
         let Some(bulletin) = response.map(Option::unwrap_or_default).filter(|it| !it.stopping) else { continue };
         let matched = replication.get(&id).copied().flatten();
         let is_current = matched.is_some_and(|matched| matched.index() + LAG_ENTRIES_MAX >= applied);
-        let can_archive = bulletin.can_archive.unwrap_or(leadership.replica.archiving.is_configured());
+        let can_archive = bulletin.can_archive.unwrap_or(leadership.replica.archiving.can_go_on());
         let problem = bulletin.vitals.problem(leadership.replica.timing.election);
         let standing = is_current.then_some((Reverse(problem), can_archive, bulletin.priority));
         best = best.max(Some((reaches_majority(leadership, &bulletin.unreachable), standing, matched, id)));

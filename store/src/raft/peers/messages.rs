@@ -27,7 +27,7 @@ pub(crate) struct Bulletin {
     pub(crate) stopping: bool,
     /// The sender has yet to find out whether its cluster has lost revisions.
     pub(crate) is_settling: bool,
-    /// The sender writes an archive when it leads. Releases up to 0.6.0 do not say.
+    /// The sender has an archive, and reaches it. Releases up to 0.6.0 do not say.
     pub(crate) can_archive: Option<bool>,
     /// `--leader-priority`.
     pub(crate) priority: u32,

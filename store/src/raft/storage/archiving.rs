@@ -18,6 +18,10 @@ pub(crate) struct Archiving {
     /// Whether changes are archived, and not only backups.
     pub(crate) is_enabled: AtomicBool,
     pub(crate) lacks_room: AtomicBool,
+    /// The destination has just responded. Only then does this member offer to lead in place of one that cannot archive.
+    pub(crate) is_reachable: AtomicBool,
+    /// It has been silent for so long that the other members would have noticed an outage of their own.
+    pub(crate) is_lost: AtomicBool,
     /// The first entry that the archive may still need.
     pub(crate) next: AtomicU64,
     /// The end of the newest segment that is known to have been uploaded, or 0.
@@ -29,6 +33,15 @@ pub(crate) struct Archiving {
 impl Archiving {
     pub(crate) fn is_configured(&self) -> bool {
         self.is_configured.load(Relaxed)
+    }
+
+    /// Whether this member, as the leader, need not hand over for the archive's sake.
+    pub(crate) fn can_go_on(&self) -> bool {
+        self.is_configured() && !self.is_lost.load(Relaxed)
+    }
+
+    pub(crate) fn can_take_over(&self) -> bool {
+        self.is_reachable.load(Relaxed)
     }
 
     /// The first entry that the log should keep.

@@ -67,7 +67,7 @@ pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check
     });
     let silent = survey.silent.iter().map(|(url, error)| {
         Check::new("cluster", url, format!("no member advertises this endpoint, and it does not respond: {error}"))
-            .raise(Level::Warn, "bringing its member back, or correcting the URL's scheme, host or port")
+            .raise(Level::Unchecked, "bringing its member back, or correcting the URL's scheme, host or port")
     });
     let checks =
         std::iter::once(quorum).chain(mixed).chain(outsiders).chain(silent).chain(members.into_iter().flatten());

@@ -110,6 +110,55 @@ async fn the_doctor_finds_a_damaged_segment_and_a_backup_follows() {
 }
 
 #[tokio::test]
+async fn damage_in_an_older_file_is_reported_after_a_restart_and_until_it_is_repaired() {
+    let mut node = Node::new("http", &format!("{ARCHIVE} --archive-interval=1s"));
+    node.start().await;
+    assert!(node.logs(&["archived a backup"]).await, "{}", node.log());
+    archived(&node, put(&node, "first").await).await;
+    let segment = files(&node, "archive/*/changes/*-rev2.seg").await.remove(0);
+    archived(&node, put(&node, "second").await).await;
+    let doctor = format!("doctor --endpoints={}", url(node.client_port));
+    damage(&node, &segment);
+    run(&node, &doctor, 1, "its checksum is wrong").await;
+    assert!(eventually(async || !files(&node, "archive/*/backups/*-rev3.db").await.is_empty()).await);
+    let is_warned = async |node: &Node, value| {
+        archived(node, put(node, value).await).await;
+        run(node, &doctor, 0, "archive").await.contains("its checksum is wrong")
+    };
+    stop(&mut node).await;
+    node.start().await;
+    assert!(is_warned(&node, "damaged").await);
+    stop(&mut node).await;
+    damage(&node, &segment);
+    node.start().await;
+    assert!(!is_warned(&node, "repaired").await);
+}
+
+#[tokio::test]
+async fn a_leader_that_has_lost_the_destination_hands_over_and_an_outage_for_all_changes_nothing() {
+    let (shared, mut nodes) = (tempfile::tempdir().unwrap(), cluster::<3>());
+    let mount = format!("rm -rf archive; ln -s {} archive", shared.path().display());
+    for node in &mut nodes {
+        node.add(&format!("{ARCHIVE} --heartbeat-interval=100 --election-timeout=1000"));
+        shell(node, &mount).await;
+    }
+    start_all(&mut nodes).await;
+    archived(&nodes[0], put(&nodes[0], "before").await).await;
+    let mut leads = Vec::new();
+    for node in &nodes {
+        shell(node, "rm archive; touch archive").await;
+        let status = node.client().status().await.unwrap();
+        leads.push(status.leader == status.header.unwrap().member_id);
+    }
+    nodes.rotate_left(leads.iter().position(|leads| *leads).unwrap());
+    // Longer than a leader waits for its destination and for a successor.
+    tokio::time::sleep(Duration::from_secs(45)).await;
+    assert!(nodes.iter().all(|node| !node.log().contains("transferring leadership")));
+    shell(&nodes[1], &mount).await;
+    archived(&nodes[1], put(&nodes[1], "during").await).await;
+}
+
+#[tokio::test]
 async fn a_time_is_refused_if_the_clock_was_set_forward_during_a_stop() {
     let library = shell(&Node::new("http", ""), "ls /usr/lib/*/faketime/libfaketimeMT.so.1").await;
     let mut node = Node::new("http", ARCHIVE);

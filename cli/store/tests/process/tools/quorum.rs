@@ -64,8 +64,8 @@ async fn mistakes_in_bringing_members_back_are_named() {
     let endpoint = url(survivor.client_port);
     let repair = format!("member repair --data-dir=d --endpoints={endpoint}");
     let doctor = format!("doctor --endpoints={},{endpoint}", url(lost.client_port));
-    let report = run(&survivor, &doctor, 0, "no member advertises this endpoint").await;
-    assert!(report.contains("verdict: warn"), "{report}");
+    let report = run(&survivor, &doctor, 3, "no member advertises this endpoint").await;
+    assert!(report.contains("1 of 1 voting members have a leader"), "{report}");
 
     intact.spawn().await;
     let old_first = format!("doctor --endpoints={},{endpoint}", url(intact.client_port));

@@ -85,7 +85,7 @@ impl Leadership {
         drop(state);
         let (uptime, unreachable) = (self.heard.uptime(), self.peers.unreachable());
         let is_settling = !self.replica.settled.initialized();
-        let can_archive = Some(self.replica.archiving.is_configured());
+        let can_archive = Some(self.replica.archiving.can_take_over());
         Bulletin {
             vitals,
             leads,

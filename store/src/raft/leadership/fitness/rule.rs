@@ -20,7 +20,7 @@ pub(super) struct Report {
     pub(super) stopping: bool,
     /// A transfer to it has just failed.
     pub(super) is_held_back: bool,
-    /// It writes an archive when it leads.
+    /// It has an archive, and reaches it.
     pub(super) can_archive: bool,
     pub(super) priority: u32,
     pub(super) uptime: Duration,

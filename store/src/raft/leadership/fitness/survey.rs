@@ -69,7 +69,7 @@ async fn keep_surveying(leadership: &Leadership) {
         let own = Report {
             vitals: leadership.fitness.vitals(),
             priority: leadership.fitness.priority(),
-            can_archive: leadership.replica.archiving.is_configured(),
+            can_archive: leadership.replica.archiving.can_go_on(),
             ..Report::default()
         };
         survey.voters.entry(me).and_modify(|known| *known = Some(own));
@@ -101,7 +101,7 @@ async fn report_of(leadership: &Leadership, id: u64, applied: u64, dials: Dials)
     }
     let is_held_back = leadership.fitness.state().losses.holds_back(id, Instant::now(), election);
     let keeps_up = vitals.apply.position >= applied;
-    let can_archive = can_archive.unwrap_or(leadership.replica.archiving.is_configured());
+    let can_archive = can_archive.unwrap_or(leadership.replica.archiving.can_go_on());
     Some(Report { vitals, unreachable, keeps_up, stopping, is_held_back, can_archive, priority, uptime })
 }
 
