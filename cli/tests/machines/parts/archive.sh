@@ -97,3 +97,12 @@ prints 1 'kubectl get secrets -o name' 'secret/first secret/fourth'
 stop 1
 restore "$backup"
 on 1 'kubectl get secret first' >/dev/null
+
+step 'a zstd backup is restored without an uncompressed copy'
+head -c 1000000 /dev/zero >zeros
+on 1 ". $DATA/store.env; for key in \$(seq 60); do etcdctl put /large/\$key <zeros; done
+    fairlead snapshot save --format zstd zstd.db" &>>commands.log
+stop 1
+on 1 "mkdir small; mount -t tmpfs -o size=100m tmpfs small
+    fairlead server --data-dir small/server --restore zstd.db --restore-keys $DATA/cluster.json --archive-to=
+    umount small" &>restore.log || fail 'the restore needs more than 100 MB'

@@ -79,3 +79,29 @@ async fn a_watch_from_the_compact_revision_has_its_delete_or_is_compacted() {
         assert!(told.contains("Compacted") || told.contains("Delete"), "{told}");
     }
 }
+
+#[tokio::test]
+async fn the_term_in_our_backup_does_not_count_once_etcd_3_4_has_continued_it() {
+    let Some(etcd) = real_etcd() else { return };
+    let mut ours = Server::alone();
+    ours.start(&fairlead()).await;
+    ours.save("").await;
+    let mut server = Server::restored(&etcd, &ours.path("saved.db"), "").await;
+    if !server.client().status().await.unwrap().version.starts_with("3.4.") {
+        return fairlead_dev::skip!("this etcd is newer than 3.4");
+    }
+    server.stop(Signal::TERM).await;
+    let wal = server.path("data/member/wal");
+    output(Command::new("cp").arg("-a").args([&wal, &server.path("earlier")])).await.unwrap();
+    server.start(&etcd).await;
+    server.client().put(kv::put("key", "value")).await.unwrap();
+    server.stop(Signal::TERM).await;
+    // As after a crash: the database is ahead of the log, and only its term could say which entry it is at.
+    std::fs::rename(&wal, server.path("later")).unwrap();
+    std::fs::rename(server.path("earlier"), &wal).unwrap();
+    assert!(server.fails(&fairlead()).await.contains("which the WAL does not have"));
+    std::fs::remove_dir_all(&wal).unwrap();
+    std::fs::rename(server.path("later"), &wal).unwrap();
+    server.start(&fairlead()).await;
+    assert_eq!(server.client().range(kv::key("key")).await.unwrap().count, 1);
+}

@@ -1,4 +1,4 @@
-//! A cluster is upgraded member by member under load, from the previous release.
+//! A cluster is upgraded member by member under load, from the previous release, and goes back before the last member.
 
 use fairlead_chaos_tests::cluster::process::Target;
 use fairlead_etcd_client::kv;
@@ -103,10 +103,13 @@ async fn members_are_upgraded_under_load_with_equal_hashes_and_true_responses_to
     for (number, server) in servers.iter().enumerate() {
         writers.spawn_boxed(write_until_aborted(server.client(), number, acknowledged.clone()));
     }
-    for upgraded in 0..=servers.len() {
-        if let Some(last) = upgraded.checked_sub(1) {
-            servers[last].stop(Signal::TERM).await;
-            servers[last].start(&fairlead()).await;
+    // Before the last member, the others go back once.
+    let (new, old) = (&fairlead(), &previous);
+    let changes = [(0, new), (1, new), (1, old), (0, old), (0, new), (1, new), (2, new)];
+    for (step, change) in [None].into_iter().chain(changes.map(Some)).enumerate() {
+        if let Some((member, release)) = change {
+            servers[member].stop(Signal::TERM).await;
+            servers[member].start(release).await;
         }
         for (number, server) in servers.iter().enumerate() {
             let (prefix, count) = (format!("/load/{number}/"), acknowledged.lock().unwrap().len());
@@ -118,7 +121,7 @@ async fn members_are_upgraded_under_load_with_equal_hashes_and_true_responses_to
         }
         for server in &servers {
             let aborted = send_again(server, &sent).await;
-            eprintln!("{upgraded} upgraded: {} aborts {aborted} of {} repeated Txns", server.name, sent.len());
+            eprintln!("step {step}: {} aborts {aborted} of {} repeated Txns", server.name, sent.len());
         }
         assert_equal_hashes(&servers).await;
     }

@@ -40,6 +40,21 @@ async fn a_log_is_used_by_one_process_and_with_its_own_database() {
 }
 
 #[tokio::test]
+async fn a_log_without_an_owner_is_not_repaired_as_the_members_own() {
+    let mut node = Node::new("http", "--data-dir=other --wal-dir=its --log-segment-bytes=1MiB");
+    for flags in ["", "--data-dir=d --wal-dir=w"] {
+        node.add(flags);
+        node.start().await;
+        node.kill().await;
+    }
+    shell(&node, "rm its/OWNER w/OWNER").await;
+    let salvage = "member repair --salvage --data-dir=d --output=saved.db";
+    run(&node, &format!("{salvage} --wal-dir=its"), 1, "has no file OWNER").await;
+    shell(&node, "cp d/member/IDENTITY w/OWNER").await;
+    run(&node, &format!("{salvage} --wal-dir=w"), 0, "saved.db").await;
+}
+
+#[tokio::test]
 async fn the_printed_restore_stays_on_the_members_disks_and_acts_once() {
     for (layout, wal_dir, identity) in [
         ("mkdir disk fast; ln -s disk \"it's d\"; ln -s fast 'w al'", "w al", "disk/member/IDENTITY"),

@@ -22,6 +22,7 @@ mod undelete;
 use std::process::Stdio;
 
 use tokio::process::{Child, Command};
+use tonic::transport::{Channel, Endpoint};
 
 use crate::node::{Node, PATIENCE, cluster, eventually, patient, ports, url};
 
@@ -98,6 +99,11 @@ async fn archived(node: &Node, revision: i64) {
         listed.contains(&end)
     };
     assert!(eventually(is_there).await, "{revision}: {listed}\n{}", node.log());
+}
+
+/// A connection whose calls are not repeated.
+async fn channel(node: &Node) -> Channel {
+    Endpoint::from_shared(url(node.client_port)).unwrap().connect().await.unwrap()
 }
 
 async fn start_all(nodes: &mut [Node]) {

@@ -6,7 +6,7 @@ use pb::request_op::Request;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::process::Command;
 
-use super::{eventually, shell};
+use super::{channel, eventually, shell, stop};
 use crate::node::Node;
 
 fn op(request: Request) -> pb::RequestOp {
@@ -54,6 +54,33 @@ async fn a_transaction_that_reads_all_keys_many_times_is_refused() {
         assert!(refusal.message().contains("return more than 16 MiB"), "{refusal}");
     }
     assert_eq!(client.range(kv::key("written")).await.unwrap().count, 1);
+}
+
+#[tokio::test]
+async fn a_large_list_is_recorded_when_its_last_value_has_been_read() {
+    let mut node = Node::new("http", "--data-dir=d --unsafe-no-fsync");
+    node.start().await;
+    let mut revision = 0;
+    for batch in 0..6 {
+        revision = put_batch(&node, batch).await.unwrap().header.unwrap().revision;
+    }
+    node.client().compact(pb::CompactionRequest { revision, physical: true }).await.unwrap();
+    stop(&mut node).await;
+    node.start().await;
+    // An error shows without a clock how far the read had come.
+    shell(
+        &node,
+        r#"for table in $(find d -name '*.sst' -size +3M); do
+        echo damage | dd of=$table bs=1M seek=3 conv=notrunc status=none; done"#,
+    )
+    .await;
+    let mut client = pb::kv_client::KvClient::new(channel(&node).await).max_decoding_message_size(usize::MAX);
+    client.range(kv::prefix("k/")).await.map(drop).unwrap_err();
+    let recorded = async |success| {
+        node.metrics().await.sum_where("etcd_server_range_duration_seconds_count", &[("success", success)])
+    };
+    assert!(eventually(async || recorded("true").await + recorded("false").await > 0.0).await);
+    assert_eq!((recorded("true").await, recorded("false").await), (0.0, 1.0));
 }
 
 #[tokio::test]

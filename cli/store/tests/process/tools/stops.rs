@@ -8,14 +8,11 @@ use fairlead_proto::etcd::v3lockpb::LockRequest;
 use fairlead_proto::etcd::v3lockpb::lock_client::LockClient;
 use futures::StreamExt as _;
 use rustix::process::Signal;
-use tonic::transport::{Channel, Endpoint};
 
-use super::{cluster, eventually, start_all, stop, url};
+use super::{channel, cluster, eventually, start_all};
 use crate::node::Node;
 
-async fn channel(node: &Node) -> Channel {
-    Endpoint::from_shared(url(node.client_port)).unwrap().connect().await.unwrap()
-}
+const WAITERS: i64 = 200;
 
 /// Three members, of which the first is a follower.
 async fn three() -> [Node; 3] {
@@ -26,18 +23,28 @@ async fn three() -> [Node; 3] {
     nodes
 }
 
+/// Begins a stop, and resumes the other members within its time.
+async fn stop_beside_paused(stopped: &Node, paused: [&Node; 2]) {
+    stopped.signal(Signal::TERM);
+    assert!(stopped.logs(&["stopping"]).await);
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    paused.iter().for_each(|node| node.signal(Signal::CONT));
+}
+
 #[tokio::test]
 async fn the_keys_of_waiters_go_with_their_member() {
-    let [mut stopped, other, _third] = three().await;
+    let [mut stopped, other, third] = three().await;
     let (client, locks) = (other.client(), LockClient::new(channel(&stopped).await));
     let mut calls = Vec::new();
-    for _ in 0..21 {
+    for _ in 0..WAITERS + 1 {
         let (mut locks, lease) = (locks.clone(), client.lease_grant(600, 0).await.unwrap().id);
         calls.push(fairlead_task::spawn(async move { locks.lock(LockRequest { name: "lock".into(), lease }).await }));
     }
     let in_line = async || client.range(kv::prefix("lock/")).await.unwrap().count;
-    assert!(eventually(async || in_line().await == 21).await);
-    stop(&mut stopped).await;
+    assert!(eventually(async || in_line().await == WAITERS + 1).await);
+    [&other, &third].iter().for_each(|node| node.signal(Signal::STOP));
+    stop_beside_paused(&stopped, [&other, &third]).await;
+    stopped.exit().await;
     let owners = futures::future::join_all(calls).await.into_iter().filter(|call| matches!(call, Ok(Ok(_))));
     assert_eq!((owners.count(), in_line().await), (1, 1));
 }
@@ -50,11 +57,11 @@ async fn a_renewal_in_flight_is_answered() {
     [&second, &third].iter().for_each(|node| node.signal(Signal::STOP));
     let requests = futures::stream::iter([pb::LeaseKeepAliveRequest { id }]).chain(futures::stream::pending());
     let mut responses = leases.lease_keep_alive(requests).await.unwrap().into_inner();
-    tokio::time::sleep(Duration::from_millis(300)).await;
-    stopped.signal(Signal::TERM);
-    assert!(stopped.logs(&["stopping"]).await);
-    tokio::time::sleep(Duration::from_millis(300)).await;
-    [&second, &third].iter().for_each(|node| node.signal(Signal::CONT));
+    let received = async || {
+        stopped.metrics().await.sum_where("grpc_server_msg_received_total", &[("grpc_method", "LeaseKeepAlive")])
+    };
+    assert!(eventually(async || received().await > 0.0).await);
+    stop_beside_paused(&stopped, [&second, &third]).await;
     assert_eq!(responses.message().await.unwrap().unwrap().ttl, 600);
     assert!(responses.message().await.unwrap_err().message().contains("server stopped"));
     stopped.exit().await;
