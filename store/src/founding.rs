@@ -60,7 +60,8 @@ fn refusal(config: &Config, revision: i64, source: &str) -> String {
     let urls: Vec<String> = config.initial_advertise_peer_urls.iter().map(ToString::to_string).collect();
     format!(
         "{} has no member, but a cluster with these flags has saved revision {revision}; nothing was changed. If other members \
-         have the data, start them first. Otherwise restore each member as in docs/runbooks/restore-store.md, this one with \
+         have the data, start them, and replace this one as in docs/runbooks/lost-disk.md. Otherwise restore each member as in \
+         docs/runbooks/restore-store.md, this one with \
          `fairlead snapshot restore {source} {} --name {} --initial-advertise-peer-urls {} --initial-cluster {}`. To start an \
          empty store, set a new --initial-cluster-token",
         config.data_dir.display(),

@@ -272,8 +272,8 @@ def lost_disk():
             run(3, f"rm -r {DATA}")
             if has_started_empty:
                 start(3)
-                # The store has been restored, so its token is no longer the one in the configuration.
-                until(lambda: "cluster id mismatch" in members[1].output(), members[1].report)
+                # The store has been restored, so its token is no longer the one in the configuration. The archive knows both.
+                assert members[3].status() == 1 and "runbooks/lost-disk.md" in members[3].output(), members[3].report()
             wait_for_members(1, 2)
             page.run(3, "export ETCDCTL")
             page.run(3, "systemctl stop")

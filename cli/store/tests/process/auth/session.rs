@@ -77,10 +77,19 @@ impl Session {
 
     /// Sends `requests` and leaves the stream open.
     pub(super) async fn stream(&self, method: &str, requests: &[Message]) -> Result<Streaming<Bytes>, Status> {
+        self.stream_until(method, requests, std::future::pending::<()>()).await
+    }
+
+    async fn stream_until(
+        &self,
+        method: &str,
+        requests: &[Message],
+        end: impl Future<Output: Send> + Send + 'static,
+    ) -> Result<Streaming<Bytes>, Status> {
         let requests: Vec<_> = requests.iter().map(|request| request.protobuf.clone()).collect();
         let stays_open = usize::from(matches!(method, "Watch/Watch" | "Lease/LeaseKeepAlive"));
-        let mut request =
-            tonic::Request::new(futures::stream::iter(requests).chain(futures::stream::pending().take(stays_open)));
+        let rest = futures::stream::pending().take(stays_open).take_until(async { drop(end.await) });
+        let mut request = tonic::Request::new(futures::stream::iter(requests).chain(rest));
         request.set_timeout(PATIENCE);
         if let Some(token) = &self.token {
             request.metadata_mut().insert("token", token.parse().unwrap());
@@ -92,7 +101,9 @@ impl Session {
 
     /// The first response, or the code and message of the error.
     pub(super) async fn call(&self, method: &str, request: Message) -> Result<Bytes, String> {
-        let first = async { self.stream(method, &[request]).await?.message().await };
+        // Only a stream whose requests have ended is cancelled. h2 closes a connection that gets many frames for nobody.
+        let (_calling, ended) = tokio::sync::oneshot::channel::<()>();
+        let first = async { self.stream_until(method, &[request], ended).await?.message().await };
         match first.await {
             Ok(response) => response.ok_or_else(|| ENDED.to_owned()),
             Err(status) => Err(format!("{:?}: {}", status.code(), status.message())),

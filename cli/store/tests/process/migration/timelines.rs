@@ -154,9 +154,15 @@ async fn followers_notice_a_leader_that_archives_elsewhere() {
     start(&mut servers, directory.path()).await;
     archived(directory.path(), 1, 1).await;
     servers[0].stop(Signal::TERM).await;
-    servers[0].flags += " --leader-priority=1";
     let elsewhere = servers[0].path("not-shared");
     start(&mut servers[..1], &elsewhere).await;
+    // No leader hands over to such a member by itself.
+    let status = servers[0].client().status().await.unwrap();
+    for server in &servers[1..] {
+        if server.client().status().await.unwrap().header.unwrap().member_id == status.leader {
+            server.client().move_leader(status.header.unwrap().member_id).await.unwrap();
+        }
+    }
     let is_noticed = async || Page::of(&servers[1].url()).await.unwrap().sum("fairlead_archive_problems") > 0.0;
     assert!(
         eventually(is_noticed).await && servers[1].log().contains("has an outdated record"),
