@@ -19,6 +19,8 @@ use libcontainer::container::builder::ContainerBuilder;
 use libcontainer::oci_spec::runtime::Spec;
 use libcontainer::syscall::syscall::{SyscallType, create_syscall};
 use libcontainer::workload::{Executor, ExecutorError, ExecutorSetEnvsError, ExecutorValidationError};
+use nix::errno::Errno;
+use nix::libc;
 use nix::mount::MsFlags;
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::{Gid, Uid, setfsgid, setfsuid};
@@ -133,6 +135,7 @@ fn start(
         }
         Streams::Pipes { stdin: None, stdout, stderr } => (builder.with_stdout(stdout).with_stderr(stderr), None),
     };
+    join_new_keyring().context("failed to create a session keyring")?;
     let pid = run(builder).map_err(with_details)?;
     // The pipe closes when the program replaces the process.
     let mut message = String::new();
@@ -143,6 +146,21 @@ fn start(
     let terminal =
         console.map(|console| receive_terminal(&console)).transpose().context("failed to receive the terminal")?;
     Ok(Started { pid, terminal })
+}
+
+/// Gives this thread, and so the next process, an empty session keyring. Any user can read the keys in the one that it inherits.
+///
+/// It is made as root, because another user may own only 200 keys.
+fn join_new_keyring() -> nix::Result<()> {
+    const JOIN_SESSION_KEYRING: libc::c_long = 1;
+    // SAFETY: the call takes no memory of ours, since a null name asks for an anonymous keyring.
+    #[allow(unsafe_code)]
+    let result = unsafe { libc::syscall(libc::SYS_keyctl, JOIN_SESSION_KEYRING, std::ptr::null::<libc::c_char>()) };
+    match Errno::result(result) {
+        // The kernel has no keyrings, or a seccomp filter that the container inherits denies them.
+        Ok(_) | Err(Errno::ENOSYS | Errno::EPERM) => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 fn receive_terminal(console: &OwnedFd) -> io::Result<OwnedFd> {

@@ -1,7 +1,6 @@
 //! Chooses a container's AppArmor profile, and loads the default one.
 //!
-//! A container that names no profile gets the default one where the node can load it. A profile that is named and cannot be
-//! applied is an error.
+//! A container that names no profile gets the default one where the node has AppArmor. A profile that cannot be applied is an error.
 
 use std::io::Write;
 use std::path::Path;
@@ -47,7 +46,7 @@ fn load_default(parser: &str) -> Result<()> {
 }
 
 /// Loads the default profile if the kernel lacks it. Returns false on a node that cannot.
-fn provide_default(is_requested: bool) -> Result<bool> {
+fn provide_default() -> Result<bool> {
     let mut has_loaded = lock(&HAS_LOADED);
     let parser = PARSERS.into_iter().find(|path| Path::new(path).exists());
     let Some((parser, is_loaded)) = parser.zip(is_loaded(DEFAULT)?) else { return Ok(false) };
@@ -59,19 +58,17 @@ fn provide_default(is_requested: bool) -> Result<bool> {
     }
     let loaded = load_default(parser);
     *has_loaded = loaded.is_ok();
-    is_usable(loaded, is_loaded, is_requested)
+    require_profile(loaded, is_loaded).map(|()| true)
 }
 
-/// A parser that fails stops only the containers that ask for the profile, and only if the kernel has no earlier version of it.
-fn is_usable(loaded: Result<()>, was_loaded: bool, is_requested: bool) -> Result<bool> {
+/// A parser that fails stops the container, unless the kernel has an earlier version of the profile.
+fn require_profile(loaded: Result<()>, was_loaded: bool) -> Result<()> {
     match loaded {
-        Ok(()) => Ok(true),
-        Err(error) if is_requested && !was_loaded => Err(error),
-        Err(error) => {
-            let fallback = if was_loaded { "the profile's earlier version" } else { "no AppArmor profile" };
-            tracing::warn!(%error, "starting a container with {fallback}");
-            Ok(was_loaded)
+        Err(error) if was_loaded => {
+            tracing::warn!(%error, "starting a container with the profile's earlier version");
+            Ok(())
         }
+        other => other,
     }
 }
 
@@ -84,7 +81,7 @@ pub(super) fn profile(context: &v1::LinuxContainerSecurityContext) -> Result<Opt
             unsupported(format!("the AppArmor profile {name:?}: it is not loaded on this node"))
         }
         _ if context.privileged => Ok(None),
-        named if provide_default(named.is_some())? => Ok(Some(DEFAULT)),
+        _ if provide_default()? => Ok(Some(DEFAULT)),
         None => Ok(None),
         Some(_) => unsupported(format!(
             "AppArmor on this node: it needs apparmor_parser (package apparmor), CAP_MAC_ADMIN and {LOADED_PROFILES}"
@@ -97,8 +94,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failing_parser_stops_only_containers_that_ask_for_a_missing_profile() {
-        let outcome = |(was_loaded, is_requested)| is_usable(load_default("false"), was_loaded, is_requested).ok();
-        assert_eq!([(false, false), (false, true), (true, true)].map(outcome), [Some(false), None, Some(true)]);
+    fn a_failing_parser_stops_containers_unless_an_earlier_profile_is_loaded() {
+        let starts = |was_loaded| require_profile(load_default("false"), was_loaded).is_ok();
+        assert_eq!([false, true].map(starts), [false, true]);
     }
 }

@@ -49,7 +49,7 @@ pub(crate) fn prerequisites(case: &str) -> Result<(), String> {
         program("skopeo").and(program("docker-registry")).map(drop)
     } else if case.contains("host_port") {
         program("nft").map(drop)
-    } else if case.contains("calls_newer") {
+    } else if case.contains("calls_newer") || case.contains("keyring") {
         program("/usr/bin/perl").map(drop)
     } else if case.contains("cgroup_v2") && !crate::isolation::is_unified() {
         Err("this machine has cgroup v1".into())

@@ -1,4 +1,4 @@
-//! The cases for seccomp's errors, cgroup v2 and AppArmor. `backend::prerequisites` skips those that the kernel cannot run.
+//! The cases for seccomp's errors, keyrings, cgroup v2 and AppArmor. `backend::prerequisites` skips those that the kernel cannot run.
 
 use std::fs;
 
@@ -26,6 +26,35 @@ pub(crate) async fn calls_newer_than_the_seccomp_profile_do_not_exist(f: Fixture
             context(config).seccomp = profile(ProfileType::RuntimeDefault, "");
         });
         assert_eq!(output.await, "1 38 38 38 38");
+    }
+}
+
+/// As systemd does for a service. Without one, each process that adds a key gets its own.
+pub(crate) fn join_session_keyring() {
+    // SAFETY: the call takes no memory of ours.
+    #[allow(unsafe_code)]
+    unsafe {
+        nix::libc::syscall(nix::libc::SYS_keyctl, 1, 0_usize)
+    };
+}
+
+pub(crate) async fn each_process_gets_a_session_keyring_of_its_own(f: Fixture) {
+    // Prints whether `@s` has the key, before and after it is added there.
+    let perl = format!(
+        r#"($type, $name) = ("user", "probe"); for (1, 2) {{ print 0 + (syscall({keyctl}, 10, -3, $type, $name, 0) > 0), "\n";
+            syscall({add_key}, $type, $name, $name, 5, -3) }}"#,
+        keyctl = nix::libc::SYS_keyctl,
+        add_key = nix::libc::SYS_add_key,
+    );
+    let script = format!("chroot /host /usr/bin/perl -e '{perl}'");
+    let mount = |config: &mut v1::ContainerConfig| config.mounts = vec![host_path("/", "/host")];
+    let (pod, other) = (f.pod().await, f.pod().await);
+    for pod in [&pod, &pod, &other] {
+        assert_eq!(f.output(pod, &script, mount).await, "0 1");
+    }
+    let id = f.start_with(&other, IDLE, mount).await;
+    for _ in 0..2 {
+        assert_eq!(f.exec(&id, &script).await, "0 1");
     }
 }
 

@@ -56,7 +56,8 @@ fn all_cases() -> Vec<(Kind, String, Case)> {
         a_volume_at_etc_gets_the_pods_files);
     let seccomp = cases!(kernel: calls_newer_than_the_seccomp_profile_do_not_exist);
     let kernel = cases!(kernel: cgroup_v2_kills_the_whole_container cgroup_v2_gives_no_swap cgroup_v2_exec_joins_a_child_cgroup
-        apparmor_confines_containers_and_execs apparmor_applies_a_profile_of_the_node);
+        apparmor_confines_containers_and_execs apparmor_applies_a_profile_of_the_node
+        each_process_gets_a_session_keyring_of_its_own);
     let features = cases!(features: a_user_namespace_maps_the_image_volumes_and_execs image_volumes_are_read_only_and_outlive_their_image
         a_pod_grows_and_shrinks_in_place);
     let layers = cases!(layers: generated_layers_unpack_alike unusual_layers_differ_as_documented);
@@ -138,7 +139,10 @@ fn main() -> ExitCode {
         Some("@shim") => fairlead_runtime::shim_main(std::env::args_os().skip(2).collect()),
         Some("@enter") => isolation::enter(&args[1..]),
         Some("@init") => isolation::init(&args[1..]),
-        Some("@run") => run(&args[2..], Ok(Path::new(&args[1]))),
+        Some("@run") => {
+            kernel::join_session_keyring();
+            run(&args[2..], Ok(Path::new(&args[1])))
+        }
         _ if args.iter().any(|arg| arg == "--list") => {
             all_cases()
                 .iter()
