@@ -125,9 +125,10 @@ impl Handler for Api {
         };
         let call = given::<Call>(&head).unwrap_or_else(|| Arc::new(Call::new(String::new(), Arc::default())));
         let upgrade = head.extensions.get::<hyper::upgrade::OnUpgrade>().cloned();
+        let permit = crate::filters::permit::Permit::of(&head.extensions);
         let (api, method, uri, headers) = (Arc::clone(&self.parts), head.method, head.uri, head.headers);
         let custom_store = std::sync::OnceLock::new();
-        let ask = Ask { api, info, user, call, method, uri, headers, parameters, upgrade, custom_store };
+        let ask = Ask { api, info, user, call, method, uri, headers, parameters, upgrade, permit, custom_store };
         let answer = self.answer(&ask, body).await;
         answer.unwrap_or_else(|status| respond::status(&ask.headers, &ask.parameters, &status))
     }

@@ -139,7 +139,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("apiserver-storage", &["proto", "api", "client", "kinds", "apiserver-base"]),
     ("apiserver-auth", &["api", "tls", "client", "kinds", "cel", "apiserver-base"]),
     ("apiserver-journal", &["api", "tls", "client", "journal", "otlp", "apiserver-base", "apiserver-auth"]),
-    ("apiserver-admission", &["api", "client", "kinds", "cel", "apiserver-base", "apiserver-auth"]),
+    ("apiserver-admission", &["api", "typed", "client", "kinds", "cel", "apiserver-base", "apiserver-auth"]),
     (
         "apiserver-registry",
         &[
@@ -173,7 +173,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "journal",
         ],
     ),
-    ("chaos-tests", &["proto", "etcd-client", "store"]),
+    ("chaos-tests", &["proto", "pki", "etcd-client", "store"]),
     ("micro-bench", &["proto", "store"]),
     ("plane-history", &[]),
     ("plane-check", &["plane-history"]),

@@ -254,7 +254,7 @@ fn told(name: &str, parts: &Parts, file: &Settings) -> Result<Option<Arc<dyn Plu
         }
         "PodSecurity" => {
             let settings = file.of(name, &pod_security::settings::KINDS)?.unwrap_or_default();
-            Arc::new(PodSecurity::new(objects, settings).map_err(wrong)?)
+            Arc::new(PodSecurity::new(objects, authorizer, settings).map_err(wrong)?)
         }
         "PodNodeSelector" => {
             Arc::new(PodNodeSelector::new(objects, file.plain(name)?.unwrap_or_default()).map_err(wrong)?)

@@ -19,6 +19,7 @@ use tokio_util::task::TaskTracker;
 use super::backend::{Backend, Error};
 use crate::call::Call;
 use crate::endpoints::respond::words;
+use crate::filters::permit::Upgrade;
 
 /// For documents of discovery, which clients ask many servers for at a time.
 const DISCOVERY_MAX: Duration = Duration::from_secs(5);
@@ -51,8 +52,8 @@ pub(super) struct Tunnels {
 
 impl Tunnels {
     /// Carries bytes both ways from now on.
-    fn open(&self, ours: OnUpgrade, theirs: OnUpgrade) {
-        let end = self.end.clone();
+    fn open(&self, ours: Upgrade, theirs: OnUpgrade) {
+        let (end, Upgrade { pending: ours, permit }) = (self.end.clone(), ours);
         self.tasks.spawn_boxed(async move {
             let carried = async {
                 let (ours, theirs) = tokio::try_join!(ours, theirs).map_err(std::io::Error::other)?;
@@ -61,7 +62,7 @@ impl Tunnels {
             tokio::select! {
                 biased;
                 () = end.cancelled() => {}
-                carried = carried => if let Err(error) = carried {
+                carried = permit.run(carried) => if let Some(Err(error)) = carried {
                     tracing::debug!(error = %error, "upgraded connection to an aggregated API server failed");
                 }
             }
@@ -94,7 +95,7 @@ pub(super) async fn forward(backend: &Backend, tunnels: &Tunnels, mut request: R
     };
     let is_discovery = request.uri().path().trim_matches('/').split('/').count() == 3;
     let becomes = upgrade(request.headers());
-    let ours = becomes.is_some().then(|| hyper::upgrade::on(&mut request));
+    let ours = becomes.is_some().then(|| Upgrade::take(&mut request));
     let call = request.extensions().get::<Arc<Call>>().cloned();
     prepare(request.headers_mut(), becomes, call.as_deref());
 

@@ -45,6 +45,8 @@ pub(crate) struct Ask {
     pub(crate) parameters: Parameters,
     /// The connection, if the request asks to switch protocols.
     pub(crate) upgrade: Option<hyper::upgrade::OnUpgrade>,
+    /// For as long as such a connection may be used.
+    pub(crate) permit: crate::filters::permit::Permit,
     /// The store that a custom resource was resolved with. The request keeps it, even if the CRD changes.
     pub(crate) custom_store: OnceLock<Arc<Store>>,
 }

@@ -57,6 +57,7 @@ pub(crate) async fn delete_collection(
     }
     warn(ask, showing.store.strategy(), &options);
     let place = ask.place(&showing.kind);
+    super::tenancy::check_listing(ask, &showing.store, &place, &listing).await?;
     let deleted = showing.store.delete_collection(&place, &terms, &options, listing).await?;
     respond::list(&showing, &ask.parameters, &deleted).await
 }

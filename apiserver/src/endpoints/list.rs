@@ -17,6 +17,7 @@ pub(crate) async fn list(ask: &Ask, definition: &Definition) -> Result<Response<
     if matches!(listing.at, At::Any | At::NotOlderThan(_)) && showing.store.is_stalled() {
         return Err(super::watch::not_ready());
     }
+    super::tenancy::check_listing(ask, &showing.store, &place, &listing).await?;
     showing.store.keep_converted(&place).await;
     let list = showing.store.list(&place, listing).await?;
     respond::list(&showing, &ask.parameters, &list).await

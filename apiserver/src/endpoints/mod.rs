@@ -26,6 +26,7 @@ pub(crate) mod respond;
 mod sent;
 mod show;
 mod table;
+mod tenancy;
 mod update;
 mod watch;
 

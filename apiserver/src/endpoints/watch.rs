@@ -32,6 +32,7 @@ use super::parameters::ReadOptions;
 use super::sent::Sent;
 use super::show::{Held, Showing};
 use super::table::{self, Frame, Include};
+use super::tenancy::Tenancy;
 use super::{Ask, gzip_stream};
 use crate::metrics::Labels;
 use crate::registry::views::{self, View};
@@ -78,14 +79,16 @@ pub(crate) async fn watch(ask: &Ask, definition: &Definition) -> Result<Response
     let has_end = options.initial_events == Some(true);
     let is_compressed = has_end && options.bookmarks && showing.wish.takes_gzip;
     let labels = Labels::of(&ask.method, &ask.info, "");
+    let is_past_state = !has_end && matches!(from, WatchFrom::After(_));
     let watching = Watching {
+        tenancy: Tenancy::of(ask, &showing.store).filter(|_| is_past_state && asked > 0),
         watch,
         showing,
         include,
         has_told_columns: false,
         has_bookmarks: options.bookmarks,
         asked,
-        is_past_state: !has_end && matches!(from, WatchFrom::After(_)),
+        is_past_state,
         deadline: Box::pin(sleep_until(deadline)),
         is_over: false,
         pace: Pace::default(),
@@ -121,6 +124,8 @@ fn life(least: Duration, random: u128) -> Duration {
 /// A watch that is being served.
 struct Watching {
     watch: Box<dyn Watch>,
+    /// Until the first change of a watch that resumes. All later ones are of the same namespace.
+    tenancy: Option<Tenancy>,
     showing: Showing,
     include: Include,
     has_told_columns: bool,
@@ -138,7 +143,14 @@ struct Watching {
 impl Watching {
     async fn next(mut self: Box<Self>) -> Option<(Result<Bytes, Infallible>, Box<Self>)> {
         while !self.is_over {
-            match self.event().await? {
+            let event = self.event().await?;
+            if let Ok(Event::Added(object) | Event::Modified(object) | Event::Deleted(object)) = &event
+                && let Some(tenancy) = self.tenancy.take()
+                && let Err(status) = Box::pin(tenancy.check(object.revision)).await
+            {
+                return self.fail(&if status.code == 410 { status } else { not_ready() });
+            }
+            match event {
                 Ok(Event::Bookmark { .. }) if !self.has_bookmarks => {}
                 Ok(event) => match self.encode(&event) {
                     Ok(bytes) => {

@@ -13,11 +13,13 @@ use http::header::{AUTHORIZATION, CONNECTION, SEC_WEBSOCKET_PROTOCOL};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Version};
 use tokio::time::Instant;
 
+use super::permit::{Credential, stays_open};
 use super::{Filter, Next, answer, call, info};
 use crate::audit::Auditor;
 use crate::authn::Authenticator;
 use crate::call::Call;
 use crate::metrics::Metrics;
+use crate::request::Info;
 
 /// See above.
 #[derive(Debug)]
@@ -34,6 +36,9 @@ impl Filter for Authenticate {
         let (head, body) = request.into_parts();
         let (user, mut head) = self.user(head).await;
         let Some(user) = user else { return self.refuse(Request::from_parts(head, body)) };
+        if user.service_account().is_some() {
+            self.keep_credential(&mut head);
+        }
         conceal(&mut head.headers);
         // A client that has proved nothing keeps no HTTP/2 connection: it could make and cancel requests at will.
         let must_leave = head.version == Version::HTTP_2 && (user.name == ANONYMOUS || user.is_in(UNAUTHENTICATED));
@@ -78,6 +83,15 @@ impl Authenticate {
         access.authentication_seconds.of(result).observe(seconds);
         self.metrics.requests.filter_seconds.of("authentication").observe(seconds);
         (user, head)
+    }
+
+    /// Lets a request that stays open be authenticated again.
+    fn keep_credential(&self, head: &mut http::request::Parts) {
+        let is_open = head.extensions.get::<Arc<Info>>().is_some_and(|info| stays_open(info, &head.headers));
+        let Some(call) = head.extensions.get::<Arc<Call>>().filter(|_| is_open) else { return };
+        let (authenticator, peer, mut kept) = (Arc::clone(&self.authenticator), Arc::clone(&call.peer), head.clone());
+        kept.extensions = http::Extensions::new();
+        head.extensions.insert(Credential { authenticator, head: Arc::new(kept), peer });
     }
 
     fn accepts(&self, audiences: &[String]) -> bool {

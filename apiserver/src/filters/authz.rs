@@ -7,6 +7,8 @@ use axum::body::Body;
 use http::{Request, Response};
 use tokio::time::Instant;
 
+use super::body::Stop;
+use super::permit::{Permit, stays_open};
 use super::{Filter, Next, answer, call, info, user};
 use crate::authz::{Authorizer, Decision};
 use crate::metrics::Metrics;
@@ -23,7 +25,7 @@ pub(super) struct Authorize {
 
 #[async_trait]
 impl Filter for Authorize {
-    async fn pass(&self, request: Request<Body>, next: Next<'_>) -> Response<Body> {
+    async fn pass(&self, mut request: Request<Body>, next: Next<'_>) -> Response<Body> {
         let (call, begun) = (call(&request), Instant::now());
         let attributes = info(&request).attributes(user(&request));
         let decision = self.authorizer.authorize(&attributes).await;
@@ -45,7 +47,13 @@ impl Filter for Authorize {
         match decision {
             Decision::Allow(reason) => {
                 note("allow", &reason);
-                next.serve(request).await
+                if !stays_open(&info(&request), request.headers()) {
+                    return next.serve(request).await;
+                }
+                // A watch's client comes again and is refused. Anything else must not look complete.
+                let how = if attributes.verb == "watch" { Stop::Clean } else { Stop::Cut };
+                let permit = Permit::grant(&self.authorizer, attributes, &mut request);
+                next.serve(request).await.map(|body| permit.send(body, how))
             }
             Decision::Deny(reason) | Decision::NoOpinion(reason) => {
                 note("forbid", &reason);

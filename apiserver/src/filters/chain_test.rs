@@ -29,7 +29,7 @@ impl Authenticator for Tokens {
         }
         let user = match token {
             None => User { name: ANONYMOUS.into(), groups: vec![UNAUTHENTICATED.into()], ..User::default() },
-            Some("bad") => return Err(Refused { reason: "it is bad".into() }),
+            Some("bad") => return Err(Refused { reason: "it is bad".into(), is_revoked: false }),
             Some(name) => {
                 let groups = if name == "admin" { vec![MASTERS.to_owned()] } else { Vec::new() };
                 User { name: name.into(), groups, ..User::default() }

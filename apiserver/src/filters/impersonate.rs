@@ -18,6 +18,7 @@ use fairlead_api::status::Status;
 use fairlead_api::user::{ANONYMOUS, AUTHENTICATED, UNAUTHENTICATED, User};
 use http::{Request, Response};
 
+use super::permit::Impersonation;
 use super::{Filter, Next, answer, info, user};
 use crate::audit::Record;
 use crate::authz::{Attributes, Authorizer, Target};
@@ -31,7 +32,7 @@ pub(super) struct Impersonate {
 
 /// A way to be allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mode {
+pub(super) enum Mode {
     AssociatedNode,
     ArbitraryNode,
     ServiceAccount,
@@ -108,12 +109,13 @@ impl Filter for Impersonate {
             record.impersonated(Arc::clone(&user), if mode == Mode::Old { "" } else { mode.verb() });
         }
         request.extensions_mut().insert(user);
+        request.extensions_mut().insert(Impersonation { wanted, attributes });
         next.serve(request).await
     }
 }
 
 impl Impersonate {
-    async fn allowed(&self, wanted: &User, attributes: &Attributes) -> Result<(User, Mode), Status> {
+    pub(super) async fn allowed(&self, wanted: &User, attributes: &Attributes) -> Result<(User, Mode), Status> {
         let mut first = None;
         for mode in MODES.into_iter().filter(|mode| mode.applies(wanted, &attributes.user)) {
             match self.allowed_by(mode, wanted, attributes).await {

@@ -23,6 +23,7 @@ mod headers;
 mod impersonate;
 mod metrics;
 mod panic;
+pub(crate) mod permit;
 mod request_info;
 mod stats;
 mod timeout;

@@ -31,6 +31,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::api::Connect;
 use crate::endpoints::parameters::Parameters;
+use crate::filters::permit::Upgrade;
 use crate::objects::Objects;
 use crate::request::Info;
 use dial::Address;
@@ -76,13 +77,13 @@ impl Nodes {
     /// Calls `relay` with the client's and the backend's connection once both have switched protocols.
     fn tunnel(
         &self,
-        client: OnUpgrade,
+        client: Upgrade,
         backend: OnUpgrade,
         relay: impl FnOnce(Box<dyn Io>, Box<dyn Io>) -> BoxFuture<'static, ()> + Send + 'static,
     ) {
         self.tunnels.spawn_boxed(self.closing.clone().run_until_cancelled_owned(async move {
-            match futures::future::try_join(upgrade::upgraded(client), upgrade::upgraded(backend)).await {
-                Ok((client, backend)) => relay(client, backend).await,
+            match futures::future::try_join(upgrade::upgraded(client.pending), upgrade::upgraded(backend)).await {
+                Ok((near, far)) => client.permit.run(relay(near, far)).await.unwrap_or_default(),
                 Err(error) => tracing::debug!(%error, "cannot switch protocols"),
             }
         }));

@@ -12,12 +12,12 @@ use fairlead_typed::core_v1::{Endpoints, Node, Pod, Service};
 use futures::FutureExt as _;
 use http::header::{CONNECTION, HOST, LOCATION, SEC_WEBSOCKET_PROTOCOL, UPGRADE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
-use hyper::upgrade::OnUpgrade;
 use rand::seq::SliceRandom as _;
 
 use super::dial::{self, Address, Security, Target};
 use super::{Nodes, PODS, escape_path, rewrite};
 use crate::call::Call;
+use crate::filters::permit::Upgrade;
 use crate::request::Info;
 
 const ENDPOINTS: GroupResource = GroupResource::of("", "endpoints");
@@ -172,7 +172,7 @@ fn passed_back(mut response: Response<Body>) -> Response<Body> {
 /// Relays bytes if the backend has switched protocols, and else passes its error on.
 pub(super) fn finish_upgrade(
     nodes: &Nodes,
-    client: OnUpgrade,
+    client: Upgrade,
     mut response: Response<Body>,
 ) -> Result<Response<Body>, Status> {
     match response.status().as_u16() {
@@ -212,7 +212,7 @@ pub(super) async fn serve(
     *outgoing.method_mut() = request.method().clone();
     *outgoing.headers_mut() = forwarded_headers(request.headers());
     add_origin(outgoing.headers_mut(), &request);
-    let (client, is_head) = (hyper::upgrade::on(&mut request), request.method() == Method::HEAD);
+    let (client, is_head) = (Upgrade::take(&mut request), request.method() == Method::HEAD);
     *outgoing.body_mut() = request.into_body();
     let response = nodes.dialer.send(&target, outgoing).await.map_err(|error| match error {
         dial::Error::NotAllowed => Status::bad_request(error.to_string()),

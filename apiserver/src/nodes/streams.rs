@@ -15,6 +15,7 @@ use http::{HeaderMap, Method, Request, Response, StatusCode};
 use super::dial::{self, Target};
 use super::{Nodes, container, proxy, rejection};
 use crate::endpoints::parameters::Parameters;
+use crate::filters::permit::Upgrade;
 
 /// What becomes of the client's connection.
 enum Relay {
@@ -77,7 +78,7 @@ pub(super) async fn serve(
     *outgoing.headers_mut() = headers;
     let response = nodes.dialer.send(&target, outgoing).await;
     let mut response = response.map_err(|error| Status::unknown(format!("error dialing backend: {error}")))?;
-    let client = hyper::upgrade::on(&mut request);
+    let client = Upgrade::take(&mut request);
     match (relay, response.status()) {
         (Relay::Command(server), StatusCode::SWITCHING_PROTOCOLS) => {
             let switching = server.response();

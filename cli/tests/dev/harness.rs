@@ -55,6 +55,11 @@ impl Background {
         Background { child, lines: Mutex::new(lines) }
     }
 
+    /// The lines that are left once the process has ended.
+    pub(crate) fn rest(&self) -> Vec<String> {
+        self.lines.lock().unwrap().iter().collect()
+    }
+
     /// The rest of the next line with this prefix.
     #[track_caller]
     pub(crate) fn line(&self, prefix: &str) -> String {

@@ -10,5 +10,6 @@ mod federation;
 mod harness;
 mod library;
 mod network;
+mod tenants;
 mod trace;
 mod why;

@@ -13,6 +13,7 @@ mod policy;
 mod profiles;
 mod rules;
 pub(super) mod settings;
+mod tenants;
 #[cfg(test)]
 mod tests;
 
@@ -28,6 +29,7 @@ use fairlead_api::text::quote;
 use super::namespaces::labels;
 use super::parts::{containers as all_containers, map, maps, spec, text};
 use super::{Operation, Plugin, Review};
+use crate::authz::Authorizer;
 use crate::objects::Objects;
 use policy::{Level, Policy};
 use rules::{Subject, Verdict, judge};
@@ -40,8 +42,11 @@ const PREFIX: &str = "pod-security.kubernetes.io/";
 #[derive(Debug)]
 pub(super) struct PodSecurity {
     objects: Arc<dyn Objects>,
+    authorizer: Arc<dyn Authorizer>,
     /// What holds where labels say nothing.
     usual: Policy,
+    /// Whether the settings have chosen its level.
+    has_usual_level: bool,
     exempt: Exemptions,
 }
 
@@ -73,9 +78,14 @@ impl PodSecurity {
     ///
     /// # Errors
     /// What is wrong with them.
-    pub(super) fn new(objects: Arc<dyn Objects>, settings: Settings) -> Result<PodSecurity, String> {
+    pub(super) fn new(
+        objects: Arc<dyn Objects>,
+        authorizer: Arc<dyn Authorizer>,
+        settings: Settings,
+    ) -> Result<PodSecurity, String> {
+        let has_usual_level = settings.has_level();
         let (usual, exempt) = settings.read()?;
-        Ok(PodSecurity { objects, usual, exempt })
+        Ok(PodSecurity { objects, authorizer, usual, has_usual_level, exempt })
     }
 
     async fn namespace(&self, name: &str) -> Result<Arc<Object>, Status> {
@@ -111,6 +121,16 @@ impl PodSecurity {
         Ok(())
     }
 
+    /// Why no rule binds this write, if the settings say so.
+    fn exemption(&self, review: &Review, runtime_class: &str) -> Option<&'static str> {
+        let exempt = [
+            ("namespace", &self.exempt.namespaces, review.namespace.as_str()),
+            ("user", &self.exempt.usernames, review.user.name.as_str()),
+            ("runtimeClass", &self.exempt.runtime_classes, runtime_class),
+        ];
+        exempt.into_iter().find(|(_, list, name)| list.iter().any(|each| each == name)).map(|(why, ..)| why)
+    }
+
     async fn judge_pod(&self, review: &mut Review) -> Result<(), Status> {
         const SPARED: [&str; 8] = ["exec", "attach", "binding", "eviction", "log", "portforward", "proxy", "status"];
         let (resource, is_pod) = (review.group_resource(), review.resource == "pods");
@@ -123,13 +143,8 @@ impl PodSecurity {
         if is_pod && review.old.as_ref().is_some_and(|old| !has_new_images(object, old)) {
             return Ok(());
         }
-        let exempt = [
-            ("namespace", &self.exempt.namespaces, review.namespace.as_str()),
-            ("user", &self.exempt.usernames, review.user.name.as_str()),
-            ("runtimeClass", &self.exempt.runtime_classes, text(subject.spec, "runtimeClassName")),
-        ];
-        if let Some((why, ..)) = exempt.iter().find(|(_, list, name)| list.iter().any(|each| each == name)) {
-            review.annotations.push((format!("{PREFIX}exempt"), (*why).to_owned()));
+        if let Some(why) = self.exemption(review, text(subject.spec, "runtimeClassName")) {
+            review.annotations.push((format!("{PREFIX}exempt"), why.to_owned()));
             return Ok(());
         }
         let namespace = self.namespace(&review.namespace).await?;
@@ -171,6 +186,10 @@ impl PodSecurity {
 impl Plugin for PodSecurity {
     fn name(&self) -> &'static str {
         "PodSecurity"
+    }
+
+    async fn admit(&self, review: &mut Review) -> Result<(), Status> {
+        self.judge_author(review).await
     }
 
     async fn validate(&self, review: &mut Review) -> Result<(), Status> {

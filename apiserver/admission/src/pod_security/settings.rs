@@ -95,6 +95,11 @@ impl Exemptions {
 }
 
 impl Settings {
+    /// Whether they say what is enforced in a namespace without a label.
+    pub(super) fn has_level(&self) -> bool {
+        !self.defaults.enforce.is_empty()
+    }
+
     /// As they are used.
     ///
     /// # Errors

@@ -2,6 +2,7 @@
 
 use super::super::testing::{objects, review, said};
 use super::*;
+use crate::authz::{AlwaysAllow, AlwaysDeny};
 
 fn namespace(labels: &str) -> String {
     format!("{{apiVersion: v1, kind: Namespace, metadata: {{name: a, labels: {{{labels}}}}}}}")
@@ -12,7 +13,7 @@ fn pod(spec: &str) -> String {
 }
 
 fn plugin(objects: Arc<dyn Objects>) -> PodSecurity {
-    PodSecurity::new(objects, Settings::default()).unwrap()
+    PodSecurity::new(objects, Arc::new(AlwaysAllow), Settings::default()).unwrap()
 }
 
 #[tokio::test]
@@ -104,7 +105,7 @@ async fn settings_say_what_is_usual_and_whom_nothing_binds() {
     let settings = r#"{"defaults":{"enforce":"baseline","enforce-version":"v1.30"},"exemptions":{"usernames":["ann"],"runtimeClasses":["vm"],"namespaces":["b"]}}"#;
     let settings: Settings = serde_json::from_str(settings).unwrap();
     let objects = objects(&[namespace(""), namespace("").replace("name: a", "name: b")].join("\n---\n")).await;
-    let plugin = PodSecurity::new(objects, settings).unwrap();
+    let plugin = PodSecurity::new(objects, Arc::new(AlwaysAllow), settings).unwrap();
     let open = pod("hostIPC: true, containers: [{name: c}]");
     assert_eq!(
         said(&plugin, &mut review(&open, None)).await,
@@ -137,4 +138,52 @@ async fn settings_say_what_is_usual_and_whom_nothing_binds() {
         let settings: Settings = serde_json::from_str(settings).unwrap();
         assert_eq!(settings.read().unwrap_err(), expected);
     }
+}
+
+#[tokio::test]
+async fn a_tenant_may_keep_privileges_but_add_none_unless_a_level_is_chosen() {
+    const PRIVILEGED: &str = "pod-security.kubernetes.io/enforce: privileged";
+    const BASELINE: &str = "pod-security.kubernetes.io/enforce: baseline";
+    let agent = |path: &str, mount: &str, image: &str| {
+        let volumes = format!("volumes: [{{name: v, hostPath: {{path: {path}}}}}]");
+        let containers = format!("containers: [{{name: c, image: {image}, volumeMounts: [{{name: v, {mount}}}]}}]");
+        format!(
+            "{{apiVersion: apps/v1, kind: DaemonSet, metadata: {{name: d, namespace: a}}, spec: {{template: {{spec: {{{volumes}, {containers}}}}}}}}}"
+        )
+    };
+    let service = |ips| {
+        format!(
+            "{{apiVersion: v1, kind: Service, metadata: {{name: s, namespace: a}}, spec: {{externalIPs: [{ips}]}}}}"
+        )
+    };
+    let logs = agent("/var/log", "readOnly: true", "old");
+    for (labels, new, old, refusal) in [
+        ("", pod("containers: [{name: c}]"), None, ""),
+        ("", pod("hostPID: true"), None, "hostPID"),
+        ("", logs.clone(), None, "hostPath volumes"),
+        ("", agent("/var/log", "readOnly: true", "new"), Some(logs.clone()), ""),
+        ("", agent("/", "readOnly: true", "old"), Some(logs.clone()), "hostPath mounts"),
+        ("", agent("/var/log", "readOnly: false", "old"), Some(logs.clone()), "hostPath mounts"),
+        (PRIVILEGED, logs.clone(), None, ""),
+        ("", service("10.0.0.1"), None, "externalIPs"),
+        ("", service("10.0.0.1"), Some(service("10.0.0.1, 10.0.0.2")), ""),
+        (BASELINE, service("10.0.0.1"), None, "externalIPs"),
+        (PRIVILEGED, service("10.0.0.1"), None, ""),
+    ] {
+        let objects = objects(&namespace(labels)).await;
+        let tenant = PodSecurity::new(objects.clone(), Arc::new(AlwaysDeny), Settings::default()).unwrap();
+        let answer = said(&tenant, &mut review(&new, old.as_deref())).await;
+        assert!(answer.contains(refusal) && answer.is_empty() == refusal.is_empty(), "{labels} {new}: {answer}");
+        assert_eq!(said(&plugin(objects), &mut review(&new, old.as_deref())).await, "", "{labels} {new}");
+    }
+}
+
+#[tokio::test]
+async fn what_a_webhook_adds_to_a_tenant_s_pod_is_not_held_against_it() {
+    let tenant = PodSecurity::new(objects(&namespace("")).await, Arc::new(AlwaysDeny), Settings::default()).unwrap();
+    let mut write = review(&pod("containers: [{name: c}]"), None);
+    tenant.admit(&mut write).await.unwrap();
+    write.object =
+        review(&pod("containers: [{name: c, securityContext: {capabilities: {add: [NET_ADMIN]}}}]"), None).object;
+    tenant.validate(&mut write).await.unwrap();
 }

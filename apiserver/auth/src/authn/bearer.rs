@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use fairlead_api::field;
 
 use super::{Authenticated, Authenticator, Known, Peer, Refused, Tokens, headers};
 use crate::call::Call;
@@ -28,10 +27,10 @@ impl Tokens for TokenChain {
             match tokens.know(token, audiences).await {
                 Ok(None) => {}
                 Ok(known) => return Ok(known),
-                Err(refused) => reasons.push(refused.reason),
+                Err(refused) => reasons.push(refused),
             }
         }
-        if reasons.is_empty() { Ok(None) } else { Err(Refused::because(field::join(reasons))) }
+        if reasons.is_empty() { Ok(None) } else { Err(Refused::joined(reasons)) }
     }
 }
 

@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use fairlead_api::field;
 use fairlead_api::user::{ANONYMOUS, AUTHENTICATED, UNAUTHENTICATED, User};
 
 use super::{Authenticated, Authenticator, Peer, Refused};
@@ -38,11 +37,11 @@ impl Authenticator for Chain {
             match authenticator.authenticate(head, peer).await {
                 Ok(None) => {}
                 Ok(Some(authenticated)) => return Ok(Some(joined(authenticated))),
-                Err(refused) => reasons.push(refused.reason),
+                Err(refused) => reasons.push(refused),
             }
         }
         if !reasons.is_empty() {
-            return Err(Refused::because(field::join(reasons)));
+            return Err(Refused::joined(reasons));
         }
         let may = match &self.anonymous {
             Anonymous::Never => false,

@@ -59,11 +59,23 @@ pub struct Authenticated {
 pub struct Refused {
     /// What is wrong with it.
     pub reason: String,
+    /// Whether it was valid and has been taken away. An expiry or an outage is no such thing.
+    pub is_revoked: bool,
 }
 
 impl Refused {
     fn because(reason: impl fmt::Display) -> Refused {
-        Refused { reason: reason.to_string() }
+        Refused { reason: reason.to_string(), is_revoked: false }
+    }
+
+    fn revoked(reason: impl fmt::Display) -> Refused {
+        Refused { is_revoked: true, ..Refused::because(reason) }
+    }
+
+    /// The refusals of several authenticators as one.
+    fn joined(all: Vec<Refused>) -> Refused {
+        let is_revoked = all.iter().any(|it| it.is_revoked);
+        Refused { reason: fairlead_api::field::join(all.into_iter().map(|it| it.reason)), is_revoked }
     }
 }
 

@@ -1,5 +1,6 @@
 //! An authorizer that may be replaced while it is asked.
 
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use async_trait::async_trait;
@@ -31,6 +32,10 @@ impl Changing {
 impl Authorizer for Changing {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
         self.current().authorize(attributes).await
+    }
+
+    fn changes(&self) -> Option<Arc<AtomicU64>> {
+        self.current().changes()
     }
 
     async fn held(&self, user: &User, namespace: &str) -> Held {

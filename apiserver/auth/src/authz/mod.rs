@@ -16,6 +16,8 @@ mod union;
 pub mod webhook;
 
 use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use async_trait::async_trait;
 use fairlead_api::status::Status;
@@ -90,6 +92,11 @@ pub struct Held {
 pub trait Authorizer: fmt::Debug + Send + Sync {
     /// Whether this may be.
     async fn authorize(&self, attributes: &Attributes) -> Decision;
+
+    /// Counts the changes of its rules, if it learns of them.
+    fn changes(&self) -> Option<Arc<AtomicU64>> {
+        None
+    }
 
     /// What a user may in a namespace, for those who want to know in advance. The default knows of nothing.
     async fn held(&self, user: &User, namespace: &str) -> Held {

@@ -4,6 +4,7 @@
 //! Source: apiserver `pkg/authorization/union/union.go`, `pkg/authorization/authorizerfactory/builtin.go`.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use async_trait::async_trait;
 use fairlead_api::user::{MASTERS, User};
@@ -33,6 +34,10 @@ impl Authorizer for Union {
             true => Decision::NoOpinion(reasons.join("\n")),
             false => Decision::Failed { why: failures.join(", "), is_final: false },
         }
+    }
+
+    fn changes(&self) -> Option<Arc<AtomicU64>> {
+        self.0.iter().find_map(|authorizer| authorizer.changes())
     }
 
     async fn held(&self, user: &User, namespace: &str) -> Held {

@@ -70,7 +70,11 @@ impl Stores {
         list.objects.iter().map(|object| store.decoded(object)).collect()
     }
 
-    async fn read(
+    /// One object in the state that `at` names.
+    ///
+    /// # Errors
+    /// Those of storage, as clients see them.
+    pub async fn read(
         &self,
         resource: &GroupResource,
         namespace: &str,

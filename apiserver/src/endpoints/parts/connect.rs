@@ -59,6 +59,7 @@ pub(in crate::endpoints) async fn connect(
     request.extensions_mut().insert(Arc::clone(&ask.call));
     if let Some(upgrade) = ask.upgrade.clone() {
         request.extensions_mut().insert(upgrade);
+        request.extensions_mut().insert(ask.permit.clone());
     }
     connect.connect(&ask.info, &object, request).await
 }

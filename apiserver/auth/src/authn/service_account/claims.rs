@@ -124,14 +124,14 @@ impl Claims {
         let has_ended =
             |object: &Object| object.deletion_timestamp().is_some_and(|end| end.seconds < now - LEEWAY_SECONDS);
         let found = find(objects, &ACCOUNTS, namespace, account).await?;
-        let found = found.ok_or_else(|| Refused::because(format!("serviceaccount \"{}\" not found", account.name)))?;
+        let found = found.ok_or_else(|| Refused::revoked(format!("serviceaccount \"{}\" not found", account.name)))?;
         if found.uid() != account.uid {
             let why = format!("service account UID ({}) does not match claim ({})", found.uid(), account.uid);
-            return Err(Refused::because(why));
+            return Err(Refused::revoked(why));
         }
         if has_ended(&found) {
             let why = format!("service account {namespace}/{} has been deleted", account.name);
-            return Err(Refused::because(why));
+            return Err(Refused::revoked(why));
         }
         // The node of a pod is only told, and may be gone before the pod.
         let own_node = node.as_ref().filter(|_| pod.is_none());
@@ -142,12 +142,12 @@ impl Claims {
         ] {
             let Some(reference) = reference else { continue };
             let found = find(objects, resource, namespace, reference).await?;
-            let gone = || Refused::because("service account token has been invalidated");
+            let gone = || Refused::revoked("service account token has been invalidated");
             let found = found.filter(|object| !has_ended(object)).ok_or_else(gone)?;
             if found.uid() != reference.uid {
                 let (is, was) = (found.uid(), &reference.uid);
                 let why = format!("{what} UID ({is}) does not match service account {what} ref claim ({was})");
-                return Err(Refused::because(why));
+                return Err(Refused::revoked(why));
             }
         }
         Ok(self.user())

@@ -74,16 +74,16 @@ impl Claims {
         let Claims { namespace, secret, account, .. } = self;
         let found = objects.get_live(&SECRETS, namespace, secret).await.map_err(Refused::because)?;
         let found = found.filter(|secret| secret.deletion_timestamp().is_none());
-        let found = found.ok_or_else(|| Refused::because("Token has been invalidated"))?;
+        let found = found.ok_or_else(|| Refused::revoked("Token has been invalidated"))?;
         // Digests are compared, so that time tells nothing about the token.
         if data(&found, "token").map(|kept| Key::of([kept])) != Some(Key::of([token])) {
-            return Err(Refused::because("Token does not match server's copy"));
+            return Err(Refused::revoked("Token does not match server's copy"));
         }
         let reference = Reference { name: account.clone(), uid: self.uid.clone() };
         let owner = self.owner(objects, &reference).await?;
         touch(&found, objects, now).await;
         if found.labels().any(|(key, since)| key == INVALID_SINCE && !since.is_empty()) {
-            return Err(Refused::because(format!(
+            return Err(Refused::revoked(format!(
                 "the token in secret {namespace}/{secret} for service account {namespace}/{account} has been marked invalid. \
                  Use tokens from the TokenRequest API or manually created secret-based tokens, or remove the '{INVALID_SINCE}' \
                  label from the secret to temporarily allow use of this token"
@@ -107,14 +107,14 @@ impl Claims {
     async fn owner(&self, objects: &dyn Objects, reference: &Reference) -> Result<Arc<Object>, Refused> {
         let Claims { namespace, account, uid, .. } = self;
         let owner = find(objects, &ACCOUNTS, namespace, reference).await?;
-        let owner = owner.ok_or_else(|| Refused::because(format!("serviceaccount \"{account}\" not found")))?;
+        let owner = owner.ok_or_else(|| Refused::revoked(format!("serviceaccount \"{account}\" not found")))?;
         match () {
             () if owner.deletion_timestamp().is_some() => {
-                Err(Refused::because(format!("ServiceAccount {namespace}/{account} has been deleted")))
+                Err(Refused::revoked(format!("ServiceAccount {namespace}/{account} has been deleted")))
             }
             () if owner.uid() != uid => {
                 let why = format!("ServiceAccount UID ({}) does not match claim ({uid})", owner.uid());
-                Err(Refused::because(why))
+                Err(Refused::revoked(why))
             }
             () => Ok(owner),
         }

@@ -77,9 +77,11 @@ impl ServiceAccounts {
         }
         let claims: Claims = jwt::proved(token, keys)?;
         let held = self.held(&claims.aud, audiences)?;
-        claims.check_times(now.seconds)?;
-        let user = claims.check_objects(&*self.objects, now.seconds).await?;
-        let mut known = Known::of(user, held);
+        // A request that is open outlives its token's time, but not its account.
+        let user = claims.check_objects(&*self.objects, now.seconds).await;
+        let is_revoked = user.as_ref().is_err_and(|it| it.is_revoked);
+        claims.check_times(now.seconds).map_err(|late| Refused { is_revoked, ..late })?;
+        let mut known = Known::of(user?, held);
         if let Some(late) = claims.bound.warnafter.map(|due| now.seconds - due).filter(|late| *late > 0) {
             let said = format!("subject: {}, seconds after warning threshold: {late}", claims.sub);
             known.annotations.push(("authentication.k8s.io/stale-token".to_owned(), said));

@@ -8,7 +8,8 @@
 mod index;
 
 use std::ops::ControlFlow;
-use std::sync::{PoisonError, RwLock};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
 
 use async_trait::async_trait;
 use fairlead_api::field;
@@ -47,11 +48,12 @@ pub struct Rbac {
     index: RwLock<Index>,
     /// Which of `FOLLOWED` have been heard of.
     heard: watch::Sender<[bool; 4]>,
+    changes: Arc<AtomicU64>,
 }
 
 impl Default for Rbac {
     fn default() -> Rbac {
-        Rbac { index: RwLock::default(), heard: watch::Sender::new([false; 4]) }
+        Rbac { index: RwLock::default(), heard: watch::Sender::new([false; 4]), changes: Arc::default() }
     }
 }
 
@@ -70,6 +72,7 @@ impl Rbac {
                 change = role_bindings.next() => (3, change),
             };
             self.learn(at, change);
+            self.changes.fetch_add(1, Ordering::Release);
             self.heard.send_if_modified(|heard| !std::mem::replace(&mut heard[at], true));
         }
     }
@@ -145,6 +148,10 @@ impl Rbac {
 impl Authorizer for Rbac {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
         self.decide(attributes)
+    }
+
+    fn changes(&self) -> Option<Arc<AtomicU64>> {
+        Some(Arc::clone(&self.changes))
     }
 
     async fn held(&self, user: &User, namespace: &str) -> Held {
