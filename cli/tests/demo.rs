@@ -38,7 +38,19 @@ fn faults_do_what_they_say_and_sigterm_leaves_nothing_behind() {
     demo.said("ok leader n");
     let folder = demo.folder();
     assert!(folder.exists());
-    assert!(demo.said("ok etcdctl export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=").contains("127.0.0.1:"));
+    let variables = demo.said("ok etcdctl ");
+    let runs = |script: &str| {
+        let script = format!("{variables}; ENDPOINT=${{ETCDCTL_ENDPOINTS%%,*}}; {script}");
+        std::process::Command::new("sh").args(["-c", &script]).status().unwrap().success()
+    };
+    assert!(runs("etcdctl --command-timeout=60s put greeting hello"), "{variables}");
+    // A store that leads to containers admits no stranger, at a client port or at a peer port.
+    if crate::dev::containers::obstacle().is_none() {
+        assert!(!runs("curl -sk --noproxy '*' $ENDPOINT/version"), "{variables}");
+        assert!(runs(
+            r#"peer=$(etcdctl member list | head -n 1 | cut -d' ' -f4) && ! curl -sk --noproxy '*' ${peer%,}/members"#
+        ));
+    }
     assert!(Path::new(&demo.said("ok kubectl export KUBECONFIG=")).is_file());
     demo.said("ok demo runs until SIGTERM");
     break_the_store(&mut demo);

@@ -6,6 +6,7 @@
 
 mod claim;
 mod directory;
+mod exposure;
 pub(crate) mod former_servers;
 pub(crate) mod options;
 pub(crate) mod registration;

@@ -6,20 +6,20 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{env, fs, thread};
 
+use fairlead_etcd_client::{Channel, ConnectOptions, Tls};
 use fairlead_proto::etcd::etcdserverpb::StatusRequest;
 use fairlead_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use futures::future::{join_all, try_join_all};
 use tokio::time::{Instant, sleep, timeout};
-use tonic::transport::Endpoint;
 
 use super::disk::Disks;
 use super::guard::Guard;
-use super::member::{Member, Parts, url};
+use super::member::{Member, Parts};
 use super::network::Network;
 use super::ports::Port;
 use super::relay::Relay;
 use super::supervised::{State, Supervised};
-use super::{Error, Target};
+use super::{Certificates, Error, Target};
 use crate::cluster::proxy::{LinkState, Links, OUTSIDE, Proxy, Roster};
 
 /// How long a member may take to obey SIGTERM in [`Cluster::shutdown`] before it is killed.
@@ -50,6 +50,8 @@ pub struct Config {
     pub wrapper: Vec<OsString>,
     /// Whether peers reach each other without a fault proxy between them: faster, and no link can be cut.
     pub direct_peers: bool,
+    /// Whether every port of a member requires one of [`Cluster::certificates`].
+    pub has_tls: bool,
     /// How long a start may take until the member serves.
     pub ready_within: Duration,
 }
@@ -67,6 +69,7 @@ impl Config {
             disk_mib: None,
             wrapper: Vec::new(),
             direct_peers: false,
+            has_tls: false,
             ready_within: Duration::from_secs(30),
         }
     }
@@ -81,6 +84,7 @@ pub struct Cluster {
     disks: Option<Disks>,
     network: Option<Network>,
     _relays: Vec<Relay>,
+    certificates: Option<Certificates>,
     dir: PathBuf,
     guard: Arc<Guard>,
 }
@@ -144,6 +148,7 @@ impl Cluster {
                 client,
                 peer,
                 direct_peers: config.direct_peers,
+                has_tls: config.has_tls,
                 peer_proxy,
                 client_proxy,
                 ready_within: config.ready_within,
@@ -165,10 +170,13 @@ impl Cluster {
         let token = format!("{}-{}", config.target.name(), dir.display());
         let peers: Vec<_> =
             members[..config.members].iter().map(|member| format!("{}={}", member.name(), member.peer_url())).collect();
+        let certificates =
+            config.has_tls.then(|| Certificates::create(&dir.join("tls"))).transpose().map_err(Error::Certificates)?;
+        let further: Vec<_> = certificates.iter().flat_map(Certificates::member_flags).chain(config.args).collect();
         for member in &mut members {
-            member.args = arguments(member, &peers.join(","), &token, &config.args);
+            member.args = arguments(member, &peers.join(","), &token, &further);
         }
-        Ok(Cluster { members, links, roster, disks, network, _relays: relays, dir, guard })
+        Ok(Cluster { members, links, roster, disks, network, _relays: relays, certificates, dir, guard })
     }
 
     /// The member of that name.
@@ -190,6 +198,11 @@ impl Cluster {
     /// The members' own client URLs, in order.
     pub fn client_urls(&self) -> Vec<String> {
         self.members.iter().map(Member::client_url).collect()
+    }
+
+    /// What a client needs, if the cluster [has TLS](Config::has_tls).
+    pub fn certificates(&self) -> Option<&Certificates> {
+        self.certificates.as_ref()
     }
 
     /// Where data and logs are.
@@ -324,7 +337,9 @@ impl Cluster {
     /// The name of the member that leads in the newest term anybody tells of, if one says so itself.
     pub async fn leader(&self) -> Option<String> {
         let running = self.members.iter().filter(|member| member.state() == State::Running);
-        let answers = join_all(running.map(|member| async move { (member, leads(&member.client_url()).await) })).await;
+        let tls = self.certificates().map(Certificates::tls);
+        let answers =
+            join_all(running.map(|member| async move { (member, leads(&member.client_url(), tls).await) })).await;
         let leading =
             answers.into_iter().filter_map(|(member, term)| term.map(|term| (term, member.name().to_owned())));
         leading.max().map(|(_, name)| name)
@@ -406,7 +421,7 @@ fn folder(wanted: Option<&Path>, target: &str) -> Result<(PathBuf, bool), Error>
 }
 
 fn arguments(member: &Member, peers: &str, token: &str, further: &[String]) -> Vec<OsString> {
-    let (client, peer) = (member.client_url(), url(member.namespaced_peer.unwrap_or(member.peer.address())));
+    let (client, peer) = (member.client_url(), member.url(member.namespaced_peer.unwrap_or(member.peer.address())));
     let flags = [
         ("--name", member.name().to_owned()),
         ("--data-dir", member.data_dir.display().to_string()),
@@ -427,9 +442,9 @@ fn arguments(member: &Member, peers: &str, token: &str, further: &[String]) -> V
 }
 
 /// The term in which the member at `url` says it leads.
-async fn leads(url: &str) -> Option<u64> {
+async fn leads(url: &str, tls: Option<&Tls>) -> Option<u64> {
     let ask = async {
-        let channel = fairlead_http::grpc::connect(&Endpoint::from_shared(url.to_owned()).ok()?).await.ok()?;
+        let channel = Channel::to(url, tls, ConnectOptions::default()).ok()?;
         let status = MaintenanceClient::new(channel).status(StatusRequest {}).await.ok()?.into_inner();
         let me = status.header?.member_id;
         (status.leader == me).then_some(status.raft_term)

@@ -34,6 +34,9 @@ pub enum Error {
         /// Last port tried.
         to: u16,
     },
+    /// The cluster's certificates could not be made.
+    #[error("create the certificates")]
+    Certificates(#[source] fairlead_etcd_client::BoxError),
     /// A folder or file of the cluster could not be written.
     #[error("write {}", path.display())]
     Files {

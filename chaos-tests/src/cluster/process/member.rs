@@ -33,6 +33,7 @@ pub struct Member {
     pub(super) client: Port,
     pub(super) peer: Port,
     pub(super) direct_peers: bool,
+    pub(super) has_tls: bool,
     pub(super) peer_proxy: Proxy,
     pub(super) client_proxy: Proxy,
     pub(super) roster: Roster,
@@ -51,6 +52,7 @@ pub(super) struct Parts {
     pub(super) client: Port,
     pub(super) peer: Port,
     pub(super) direct_peers: bool,
+    pub(super) has_tls: bool,
     pub(super) peer_proxy: Proxy,
     pub(super) client_proxy: Proxy,
     pub(super) ready_within: Duration,
@@ -72,6 +74,7 @@ impl Member {
             client: parts.client,
             peer: parts.peer,
             direct_peers: parts.direct_peers,
+            has_tls: parts.has_tls,
             peer_proxy: parts.peer_proxy,
             client_proxy: parts.client_proxy,
             roster: parts.roster,
@@ -89,19 +92,28 @@ impl Member {
         &self.process
     }
 
+    pub(super) fn url(&self, address: SocketAddrV4) -> String {
+        format!("{}://{address}", if self.has_tls { "https" } else { "http" })
+    }
+
+    /// The address in [`client_url`](Self::client_url).
+    pub fn client_address(&self) -> SocketAddrV4 {
+        self.client.address()
+    }
+
     /// Where clients reach the member itself; this is what it advertises.
     pub fn client_url(&self) -> String {
-        url(self.client.address())
+        self.url(self.client.address())
     }
 
     /// Where clients reach the member through its fault proxy (links between it and [`OUTSIDE`](crate::cluster::proxy::OUTSIDE)).
     pub fn client_proxy_url(&self) -> String {
-        url(self.client_proxy.address())
+        self.url(self.client_proxy.address())
     }
 
     /// Where peers reach the member: its fault proxy, unless the cluster has [`direct_peers`](super::Config::direct_peers).
     pub fn peer_url(&self) -> String {
-        url(self.namespaced_peer.unwrap_or(if self.direct_peers {
+        self.url(self.namespaced_peer.unwrap_or(if self.direct_peers {
             self.peer.address()
         } else {
             self.peer_proxy.address()
@@ -267,8 +279,4 @@ impl Member {
         self.peer_proxy.stop().await;
         self.client_proxy.stop().await;
     }
-}
-
-pub(super) fn url(address: SocketAddrV4) -> String {
-    format!("http://{address}")
 }

@@ -16,6 +16,7 @@
 //! # }
 //! ```
 
+mod certificates;
 mod cluster;
 mod disk;
 mod error;
@@ -30,6 +31,7 @@ mod relay;
 mod supervised;
 mod target;
 
+pub use certificates::Certificates;
 pub use cluster::{Cluster, Config};
 pub use disk::Disks;
 pub use error::Error;

@@ -77,6 +77,10 @@ impl Extension for Demo {
         Ok(self.places.iter().map(|place| (place.name, place.port.address().port(), place.wanted)).collect())
     }
 
+    fn runs_containers(&self) -> bool {
+        matches!(self.runtime, Some((Runtime::Containers, _)))
+    }
+
     fn start<'a>(&'a mut self, cluster: &'a Cluster, screen: &'a mut Screen) -> LocalBoxFuture<'a, anyhow::Result<()>> {
         Box::pin(async move {
             if !self.args.store_only {

@@ -4,7 +4,6 @@
 //! their servers through [`Relays`].
 
 use std::ffi::OsString;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -261,8 +260,8 @@ fn in_turn(servers: &[Server], index: usize) -> Vec<Server> {
 async fn store_urls(cluster: &Cluster, apiserver: &str, relays: &mut Relays) -> anyhow::Result<Vec<String>> {
     let mut urls = Vec::new();
     for member in cluster.members() {
-        let address: SocketAddr = member.client_url().trim_start_matches("http://").parse()?;
-        urls.push(format!("http://{}", relays.add(apiserver, vec![(member.name().to_owned(), address)]).await?));
+        let relay = relays.add(apiserver, vec![(member.name().to_owned(), member.client_address().into())]).await?;
+        urls.push(format!("{}://{relay}", if cluster.certificates().is_some() { "https" } else { "http" }));
     }
     Ok(urls)
 }
@@ -275,7 +274,11 @@ fn keep_kubeconfig(folder: &Path, server: &str) -> anyhow::Result<PathBuf> {
 }
 
 fn apiserver(cluster: &Cluster, name: &str, port: Port, folder: &Path, servers: &[String]) -> Part {
-    let words = ApiserverFlags::default().cert_dir(folder).store(servers).listen(port.address().into()).args();
+    let mut flags = ApiserverFlags::default();
+    if let Some([ca, certificate, key]) = cluster.certificates().map(|certificates| certificates.client_files()) {
+        flags.file("etcd-cafile", &ca).file("etcd-certfile", &certificate).file("etcd-keyfile", &key);
+    }
+    let words = flags.cert_dir(folder).store(servers).listen(port.address().into()).args();
     Part {
         process: cluster.beside(name, APISERVER_READY, READY_WITHIN),
         component: Component::Apiserver,

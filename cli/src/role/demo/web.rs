@@ -39,8 +39,9 @@ impl Web {
             let cluster = dashboard::of_kubeconfig(plane.kubeconfig())?.with_server(&plane.config().server)?;
             anyhow::Ok(cluster.with_apiservers(apiservers.collect()))
         });
+        let files = cluster.certificates().map(|certificates| certificates.client_files());
         let mut settings =
-            dashboard::settings(kubernetes.transpose()?, Some(Access::new(cluster.client_urls(), None)))?;
+            dashboard::settings(kubernetes.transpose()?, Some(Access::new(cluster.client_urls(), files)))?;
         let (demo, commands) = Demo::channel();
         settings.demo = Some(Arc::clone(&demo));
         let dashboard = dashboard::bind(settings, 0).await?;

@@ -51,7 +51,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MEMBERS_MAX)))]
     #[arg(conflicts_with_all = ["ingress_http_port", "ingress_https_port", "datastore_endpoint"])]
     clusters: Option<u8>,
-    /// What runs pods. Default: containers where they can work, otherwise fake.
+    /// What runs pods. Default: containers where they can work, unless an external store admits anyone; otherwise fake.
     #[arg(long, value_enum)]
     runtime: Option<Runtime>,
     /// Import the images in this OCI or Docker archive into every node. Repeatable.
@@ -95,7 +95,7 @@ fn say(line: impl std::fmt::Display) {
 
 fn prepare_and_serve(args: &Args) -> anyhow::Result<()> {
     let begun = Instant::now();
-    let (runtime, fallback) = Runtime::choose(args.runtime)?;
+    let (mut runtime, fallback) = Runtime::choose(args.runtime)?;
     if let Some(reason) = fallback {
         say(format_args!(
             "Containers cannot run here: {reason}. The nodes are fake: pods get a status, but no process."
@@ -126,6 +126,15 @@ fn prepare_and_serve(args: &Args) -> anyhow::Result<()> {
     else {
         return Ok(());
     };
+    if let Some(datastore) = datastore.as_ref().filter(|_| runtime == Runtime::Containers && args.runtime.is_none())
+        && let Some(url) = tasks.block_on(datastore.open_url())?
+    {
+        say(format_args!(
+            "The store admits anyone at {url}, who could run a container as root. So the nodes are fake: pods get a status, but no \
+             process. Require client certificates at all its ports, or set --runtime containers."
+        ));
+        runtime = Runtime::Fake;
+    }
     let (directory, guard) = directory(args)?;
     prepare_process(&directory, args.nodes)?;
     let run = Run { args, runtime, image_flags, directory, guard, datastore, begun };

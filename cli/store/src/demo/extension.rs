@@ -30,6 +30,11 @@ pub trait Extension {
         Ok(Vec::new())
     }
 
+    /// After that, whether whoever can write to the store could run a program on this machine. The store then needs certificates.
+    fn runs_containers(&self) -> bool {
+        false
+    }
+
     /// Starts its processes, once the members have a leader.
     fn start<'a>(&'a mut self, _: &'a Cluster, _: &'a mut Screen) -> LocalBoxFuture<'a, anyhow::Result<()>> {
         Box::pin(future::ok(()))

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context, bail, ensure};
-use fairlead_chaos_tests::cluster::process::{Cluster, Config, Target};
+use fairlead_chaos_tests::cluster::process::{Certificates, Cluster, Config, Target};
+use fairlead_store::recovery::quoted;
 use futures::future::try_join_all;
 
 use super::{Args, Clients, Extension, Screen};
@@ -36,6 +37,7 @@ pub(crate) async fn start(
         dir: args.keep.clone(),
         client_ports: CLIENT_PORTS.to_vec(),
         args: FLAGS.map(str::to_owned).to_vec(),
+        has_tls: extension.runs_containers(),
         ..Config::new(target)
     };
     let cluster = Cluster::prepare(config).await.context("prepare three members")?;
@@ -106,7 +108,11 @@ pub(crate) fn introduce(
         None => "until quit, Ctrl-C or SIGTERM; nothing is left behind",
         Some(_) => "and stay there after quit, Ctrl-C or SIGTERM",
     };
-    let etcdctl = format!("export ETCDCTL_API=3 ETCDCTL_ENDPOINTS={urls}");
+    let files = cluster.certificates().into_iter().flat_map(Certificates::client_files);
+    let files: String = (["CACERT", "CERT", "KEY"].into_iter().zip(files))
+        .map(|(name, path)| format!(" ETCDCTL_{name}={}", quoted(&path.to_string_lossy())))
+        .collect();
+    let etcdctl = format!("export ETCDCTL_API=3 ETCDCTL_ENDPOINTS={urls}{files}");
     let client = extension.client();
     if !screen.is_interactive() {
         screen.ok("folder", &format!("{folder} {life}"), None)?;

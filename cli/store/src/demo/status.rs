@@ -20,7 +20,8 @@ impl Clients {
     /// # Errors
     /// When a member's URL cannot be used.
     pub fn of(cluster: &Cluster) -> anyhow::Result<Self> {
-        let client = |url| Client::connect([url], Options::default());
+        let tls = cluster.certificates().map(|certificates| certificates.tls().clone());
+        let client = |url| Client::connect([url], Options { tls: tls.clone(), ..Options::default() });
         let all = cluster.members().iter().map(|member| Ok((member.name().to_owned(), client(member.client_url())?)));
         Ok(Clients(all.collect::<anyhow::Result<_>>()?))
     }
