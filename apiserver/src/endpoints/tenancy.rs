@@ -19,7 +19,7 @@ use crate::storage::{At, ContinueToken, Revision};
 
 static NAMESPACES: GroupResource = GroupResource::of("", "namespaces");
 
-/// A read within one namespace.
+/// A read within one namespace, or of that namespace itself.
 pub(super) struct Tenancy {
     api: Arc<Parts>,
     info: Arc<Info>,
@@ -27,10 +27,10 @@ pub(super) struct Tenancy {
 }
 
 impl Tenancy {
-    pub(super) fn of(ask: &Ask, store: &Store) -> Option<Tenancy> {
+    pub(super) fn of(ask: &Ask) -> Option<Tenancy> {
         let tenancy =
             || Tenancy { api: Arc::clone(&ask.api), info: Arc::clone(&ask.info), user: Arc::clone(&ask.user) };
-        (store.is_namespaced() && !ask.info.namespace.is_empty()).then(tenancy)
+        (!ask.info.namespace.is_empty()).then(tenancy)
     }
 
     /// Fails with 410 if the present namespace did not exist at `revision`, unless the user may read all namespaces.
@@ -70,7 +70,7 @@ pub(super) async fn check_listing(ask: &Ask, store: &Store, place: &Place, listi
         (None, At::Exact(revision)) => Some(revision),
         (None, _) => None,
     };
-    match revision.and_then(|revision| Some((revision, Tenancy::of(ask, store)?))) {
+    match revision.and_then(|revision| Some((revision, Tenancy::of(ask)?))) {
         Some((revision, tenancy)) => Box::pin(tenancy.check(revision)).await,
         None => Ok(()),
     }

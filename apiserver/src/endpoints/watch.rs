@@ -81,7 +81,7 @@ pub(crate) async fn watch(ask: &Ask, definition: &Definition) -> Result<Response
     let labels = Labels::of(&ask.method, &ask.info, "");
     let is_past_state = !has_end && matches!(from, WatchFrom::After(_));
     let watching = Watching {
-        tenancy: Tenancy::of(ask, &showing.store).filter(|_| is_past_state && asked > 0),
+        tenancy: Tenancy::of(ask).filter(|_| is_past_state && asked > 0),
         watch,
         showing,
         include,

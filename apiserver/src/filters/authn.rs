@@ -36,7 +36,7 @@ impl Filter for Authenticate {
         let (head, body) = request.into_parts();
         let (user, mut head) = self.user(head).await;
         let Some(user) = user else { return self.refuse(Request::from_parts(head, body)) };
-        if user.service_account().is_some() {
+        if user.service_account().is_some() || user.name.starts_with("system:bootstrap:") {
             self.keep_credential(&mut head);
         }
         conceal(&mut head.headers);

@@ -26,7 +26,7 @@ use super::body::Stop;
 use super::impersonate::Impersonate;
 use super::is_long_running;
 use crate::authn::{Authenticator, Peer};
-use crate::authz::{Attributes, Authorizer, Decision};
+use crate::authz::{Attributes, Authorizer, Decision, Target};
 use crate::request::Info;
 
 const CHECK_EVERY: Duration = Duration::from_secs(5);
@@ -41,7 +41,16 @@ pub(super) fn stays_open(info: &Info, headers: &http::HeaderMap) -> bool {
     is_long_running(info) || headers.contains_key(UPGRADE)
 }
 
-/// What a service account has authenticated with. No other credential can be revoked while the apiserver runs.
+/// The further right that a request into a pod needs. A WebSocket begins with GET, but who may only look at a pod must not get in.
+///
+/// Source: `pkg/registry/core/pod/rest/subresources.go` (`ensureAuthorizedForVerb`), on by default since 1.35.
+pub(crate) fn entering(request: &Attributes) -> Option<Attributes> {
+    let Target::Resource(target) = &request.target else { return None };
+    let is_inside = target.group.is_empty() && matches!(&*target.subresource, "exec" | "attach" | "portforward");
+    (is_inside && request.verb != "create").then(|| Attributes { verb: "create".into(), ..request.clone() })
+}
+
+/// What a service account or a joining node has authenticated with. Of no other credential is a revocation told from an expiry.
 #[derive(Clone)]
 pub(super) struct Credential {
     pub(super) authenticator: Arc<dyn Authenticator>,
@@ -81,8 +90,11 @@ struct Grounds {
 
 impl Grounds {
     async fn still_hold(self: Arc<Self>) -> bool {
-        if !matches!(self.authorizer.authorize(&self.attributes).await, Decision::Allow(_)) {
-            return false;
+        let entering = entering(&self.attributes);
+        for attributes in [&self.attributes].into_iter().chain(&entering) {
+            if !matches!(self.authorizer.authorize(attributes).await, Decision::Allow(_)) {
+                return false;
+            }
         }
         if let Some(Impersonation { wanted, attributes }) = &self.impersonation {
             let impersonate = Impersonate { authorizer: Arc::clone(&self.authorizer) };
@@ -229,7 +241,6 @@ mod tests {
     use futures::StreamExt as _;
 
     use super::*;
-    use crate::authz::Target;
 
     /// Decides as it is told, or never.
     #[derive(Debug, Default)]

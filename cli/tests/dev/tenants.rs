@@ -144,6 +144,8 @@ fn the_tenant_of_a_new_namespace_reads_nothing_of_the_old_one() {
         assert!(tenant.contains("before the namespace") && !tenant.contains("second"), "{query}: {tenant}");
         assert!(admin.contains("second"), "{query}: {admin}");
     }
+    let itself = format!("get --raw /api/v1/watch/namespaces/shop?timeoutSeconds=2&resourceVersion={old}");
+    assert!(cluster.run(TENANT, &itself, "").unwrap().contains("before the namespace"));
     assert!(read(TENANT, "delete", &format!("{exact}={old}")).contains("before the namespace"));
 
     cluster.create_secret("later");
@@ -191,6 +193,12 @@ fn a_log_and_a_command_end_with_their_role() {
         Background::spawn(cluster.command(TENANT, "exec it --").args(ticks)),
     ];
     open.iter().for_each(|process| drop(process.line("tick")));
+    // She may still look.
+    cluster.admin("create role look --verb=get --resource=pods,pods/log,pods/exec");
+    cluster.admin("create rolebinding look --role=look --user=ann");
     cluster.admin("delete rolebinding ann");
-    assert_eq!(open.each_mut().map(ends), [false; 2]);
+    let [log, command] = &mut open;
+    assert!(!ends(command) && log.child.try_wait().unwrap().is_none());
+    cluster.admin("delete rolebinding look");
+    assert!(!ends(log));
 }

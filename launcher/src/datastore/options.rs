@@ -145,7 +145,7 @@ impl Datastore {
     }
 
     /// Its errors are transient, because a file may be in the middle of its renewal.
-    pub(super) fn tls(&self) -> Result<Option<Tls>> {
+    fn tls(&self) -> Result<Option<Tls>> {
         if !self.is_secure() {
             return Ok(None);
         }

@@ -12,7 +12,7 @@ use super::{context, names, ports};
 use crate::parts::{containers, map, maps, text};
 
 /// Capabilities that containers have anyway.
-const USUAL: [&str; 13] = [
+pub(super) const USUAL: [&str; 13] = [
     "AUDIT_WRITE",
     "CHOWN",
     "DAC_OVERRIDE",

@@ -10,6 +10,7 @@
 mod containers;
 mod existing;
 mod policy;
+mod privileges;
 mod profiles;
 mod rules;
 pub(super) mod settings;

@@ -1,60 +1,21 @@
-//! Keeps a tenant off the nodes where nobody has chosen a level: only whoever could have it anyway may ask for more than `baseline`.
+//! Keeps a tenant off the nodes unless the level `privileged` was chosen: only whoever could have it anyway may ask for more than `baseline`.
 //!
 //! It judges the author of a pod or of a template, since the controllers may create pods anywhere. It runs before the mutating
 //! webhooks, whose additions are the administrator's. Only what a write adds counts, so an existing workload can still be updated.
 
-use std::collections::BTreeSet;
-
 use fairlead_api::gvk::GroupResource;
-use fairlead_api::object::Object;
 use fairlead_api::status::Status;
 use fairlead_typed::core_v1::{PodSpec, Service};
 use fairlead_typed::{Kind as _, Struct as _};
 
-use super::policy::{Level, Policy, Rules};
-use super::rules::{Subject, Verdict, judge};
+use super::policy::{Level, Policy};
+use super::privileges::{added_to_pod, added_to_service};
 use super::{NAMESPACES, PREFIX, PodSecurity, labels, subject};
 use crate::authz::{Attributes, Decision};
 use crate::{Operation, Review};
 
 const PODS: GroupResource = GroupResource::of("", "pods");
 const SYSTEM: &str = "kube-system";
-
-/// Each path of the node that a container mounts, with all that decides what it can do there.
-fn host_mounts<'s>(pod: &Subject<'s>) -> BTreeSet<([&'s str; 3], bool)> {
-    let spec = PodSpec::from_map(pod.spec);
-    let path_of = |name: &str| Some(spec.volumes().iter().find(|it| it.name() == name)?.host_path()?.path());
-    let containers = spec.init_containers().iter().chain(spec.containers().iter());
-    containers
-        .flat_map(|container| container.volume_mounts().iter())
-        .filter_map(|mount| {
-            Some(([path_of(mount.name())?, mount.sub_path(), mount.sub_path_expr()], mount.read_only()))
-        })
-        .collect()
-}
-
-/// What `new` has beyond `baseline`, and `old` had not.
-fn added_privileges(new: &Subject<'_>, old: Option<Subject<'_>>) -> Option<String> {
-    let baseline = Rules { level: Level::Baseline, ..Rules::default() };
-    let mut added = judge(baseline, new);
-    if let Some(old) = old.filter(|_| !added.is_empty()) {
-        let had = judge(baseline, &old);
-        added.retain(|verdict| !had.contains(verdict));
-        // A verdict names a volume, but not its path.
-        if let Some(([path, ..], _)) = host_mounts(new).difference(&host_mounts(&old)).next() {
-            added.push(Verdict { reason: "hostPath mounts".to_owned(), detail: format!("{path:?}") });
-        }
-    }
-    Verdict::details(&added)
-}
-
-fn added_address(service: &Object, old: Option<&Object>) -> Option<String> {
-    let had = |address: &str| {
-        old.is_some_and(|old| Service::from_ref(old).spec().external_ips().iter().any(|it| it == address))
-    };
-    let added = Service::from_ref(service).spec().external_ips().iter().find(|address| !had(address))?;
-    Some(format!("externalIPs ({added})"))
-}
 
 impl PodSecurity {
     pub(super) async fn judge_author(&self, review: &Review) -> Result<(), Status> {
@@ -66,8 +27,10 @@ impl PodSecurity {
         let (resource, old) = (review.group_resource(), review.old.as_deref());
         let pod = subject(object, &resource);
         let added = match &pod {
-            Some(pod) => added_privileges(pod, old.and_then(|old| subject(old, &resource))),
-            None if review.is_of("", "services") => added_address(object, old),
+            Some(pod) => added_to_pod(pod, old.and_then(|old| subject(old, &resource))),
+            None if review.is_of("", "services") => {
+                added_to_service(Service::from_ref(object), old.map(Service::from_ref))
+            }
             None => None,
         };
         let Some(added) = added else { return Ok(()) };
@@ -77,9 +40,10 @@ impl PodSecurity {
         }
         let (namespace, label) = (self.namespace(&review.namespace).await?, format!("{PREFIX}enforce"));
         let is_chosen = self.has_usual_level || labels(&namespace).get(&label).is_some();
-        // A chosen level is enforced on the pods themselves, but says nothing of Services.
+        // A stricter level refuses a pod in its own words. A template would wait for the label's removal.
         if is_chosen
-            && (pod.is_some() || Policy::read(labels(&namespace), self.usual).0.enforce.level == Level::Privileged)
+            && (review.resource == "pods"
+                || Policy::read(labels(&namespace), self.usual).0.enforce.level == Level::Privileged)
         {
             return Ok(());
         }

@@ -156,15 +156,36 @@ async fn a_tenant_may_keep_privileges_but_add_none_unless_a_level_is_chosen() {
             "{{apiVersion: v1, kind: Service, metadata: {{name: s, namespace: a}}, spec: {{externalIPs: [{ips}]}}}}"
         )
     };
+    let container = |fields: &str| pod(&format!("containers: [{{name: c, {fields}}}]"));
+    let added = |names| format!("securityContext: {{capabilities: {{add: [{names}]}}}}");
     let logs = agent("/var/log", "readOnly: true", "old");
     for (labels, new, old, refusal) in [
         ("", pod("containers: [{name: c}]"), None, ""),
         ("", pod("hostPID: true"), None, "hostPID"),
         ("", logs.clone(), None, "hostPath volumes"),
         ("", agent("/var/log", "readOnly: true", "new"), Some(logs.clone()), ""),
-        ("", agent("/", "readOnly: true", "old"), Some(logs.clone()), "hostPath mounts"),
-        ("", agent("/var/log", "readOnly: false", "old"), Some(logs.clone()), "hostPath mounts"),
+        ("", agent("/", "readOnly: true", "old"), Some(logs.clone()), "mount of /"),
+        ("", agent("/var/log", "readOnly: false", "old"), Some(logs.clone()), "mount of /"),
+        ("", logs.clone(), Some(agent("/var/log", "readOnly: false", "old")), ""),
+        ("", pod("hostPID: true"), Some(pod("hostPID: true, hostIPC: true")), ""),
+        ("", pod("hostPID: true, hostIPC: true"), Some(pod("hostPID: true")), "hostIPC"),
+        ("", container(&added("NET_ADMIN")), Some(container(&added("SYS_ADMIN, NET_ADMIN"))), ""),
+        ("", container(&added("SYS_ADMIN")), Some(container(&added("NET_ADMIN"))), "SYS_ADMIN"),
+        (
+            "",
+            container("ports: [{hostPort: 53}]"),
+            Some(container("ports: [{hostPort: 53, hostIP: 127.0.0.9}]")),
+            "hostPort",
+        ),
+        ("", pod("hostPID: true"), Some(pod("hostPID: true, hostUsers: false")), "hostUsers"),
+        (BASELINE, logs.clone(), None, "hostPath volumes"),
         (PRIVILEGED, logs.clone(), None, ""),
+        (
+            "",
+            service("10.0.0.1").replace("spec: {", "spec: {ports: [{port: 7001}], "),
+            Some(service("10.0.0.1")),
+            "port 7001",
+        ),
         ("", service("10.0.0.1"), None, "externalIPs"),
         ("", service("10.0.0.1"), Some(service("10.0.0.1, 10.0.0.2")), ""),
         (BASELINE, service("10.0.0.1"), None, "externalIPs"),

@@ -87,9 +87,8 @@ impl Tokens for BootstrapTokens {
             return Ok(None);
         };
         let found = self.objects.get(&SECRETS, "kube-system", &format!("bootstrap-token-{id}")).await;
-        let found = found.map_err(Refused::because)?;
-        let user = found.and_then(|found| user(&found, id, secret, self.world.now()));
-        Ok(user.map(|user| Known::of(user, shared)))
+        let found = found.map_err(Refused::because)?.ok_or_else(|| Refused::revoked("invalid bearer token"))?;
+        Ok(user(&found, id, secret, self.world.now()).map(|user| Known::of(user, shared)))
     }
 }
 
@@ -122,7 +121,13 @@ mod tests {
         objects.create(&SECRETS, secret).await.unwrap();
         let (objects, world) = (Arc::new(objects), Arc::new(Still::default()));
         let tokens = BootstrapTokens { objects, world, audiences: Vec::new() };
-        let user = tokens.know(token, &[]).await.unwrap()?.authenticated.user;
+        let user = tokens.know(token, &[]).await;
+        assert_eq!(
+            user.as_ref().is_err_and(|it| it.is_revoked),
+            token.starts_with("abcdeg"),
+            "only without its Secret"
+        );
+        let user = user.ok()??.authenticated.user;
         assert_eq!(user.name, "system:bootstrap:abcdef");
         Some(user.groups)
     }

@@ -15,7 +15,7 @@ use http::{Request, Response, StatusCode};
 
 use super::super::Ask;
 use super::connection;
-use crate::authz::Attributes;
+use crate::filters::permit;
 use crate::request::Info;
 use crate::storage::At;
 
@@ -64,14 +64,9 @@ pub(in crate::endpoints) async fn connect(
     connect.connect(&ask.info, &object, request).await
 }
 
-/// A WebSocket begins with GET, and who may only look at a pod must not get into it: whatever the method, it takes `create`.
-/// Source: `pkg/registry/core/pod/rest/subresources.go` (`ensureAuthorizedForVerb`), on by default since 1.35.
 async fn may_connect(ask: &Ask) -> Result<(), Status> {
-    let is_inside = matches!(ask.info.subresource.as_str(), "exec" | "attach" | "portforward");
-    let Some(authorizer) = ask.api.gate.authorizer.as_ref().filter(|_| is_inside && ask.info.verb != "create") else {
-        return Ok(());
-    };
-    let asked = Attributes { verb: "create".into(), ..ask.info.attributes(Arc::clone(&ask.user)) };
+    let asked = permit::entering(&ask.info.attributes(Arc::clone(&ask.user)));
+    let Some((authorizer, asked)) = ask.api.gate.authorizer.as_ref().zip(asked) else { return Ok(()) };
     authorizer.authorize(&asked).await.or_refusal_of(&asked)
 }
 

@@ -27,3 +27,4 @@ is_open() {
 }
 is_open http "--$AUTH" http://127.0.0.1:2380
 is_open https "--peer-$AUTH" https://127.0.0.1:2379
+is_open https "--$AUTH" https://127.0.0.1:2380
