@@ -127,8 +127,8 @@ impl Integrity {
         if self.timeline != record.timeline {
             *self = Integrity { timeline: record.timeline.clone(), ..Integrity::default() };
         }
-        self.damaged.extend(record.damaged.iter().filter_map(|(name, text)| Some((parse(name)?, text.clone()))));
-        member.report_losses(self.losses(record.kept_from).collect(), false);
+        self.damaged = record.damaged.iter().filter_map(|(name, text)| Some((parse(name)?, text.clone()))).collect();
+        member.health.update(|it| it.losses.extend(self.losses(record.kept_from)));
     }
 
     /// The value of [`Record::damaged`].

@@ -59,9 +59,9 @@ fn probe(destination: &Destination, timeline: Option<&str>, file: Option<&str>) 
 pub(super) async fn report_contact(feed: &Feed, health: &Health) {
     let began = Instant::now();
     loop {
-        let reached = health.read(|it| it.reached);
+        let (reached, lacks_record) = health.read(|it| (it.reached, it.lacks_record));
         let is_reachable = reached.is_some_and(|at| at.elapsed() < REACHABLE_FOR);
-        feed.set_contact(is_reachable, reached.unwrap_or(began).elapsed() >= LOST_AFTER);
+        feed.set_contact(is_reachable, lacks_record || reached.unwrap_or(began).elapsed() >= LOST_AFTER);
         tokio::time::sleep(2 * POLL).await;
     }
 }
@@ -77,6 +77,8 @@ pub(super) async fn run(member: &Member) {
         // The record is published before the first backup begins.
         let timeline = record.filter(|it| !it.backups.is_empty()).map(|it| it.timeline.clone());
         let is_asked = member.health.read(|it| it.probed_check) < check;
+        // Reads alone must not vouch for a destination that rejects the leader's writes.
+        written = written.filter(|_| member.health.read(|it| it.write_error.is_none()));
         let writes = timeline.is_some() && (is_asked || written.is_none_or(|at| at.elapsed() >= WRITE_EVERY));
         let (destination, name, file) =
             (member.target.destination.clone(), timeline.clone(), writes.then(|| file.clone()));

@@ -87,6 +87,8 @@ pub(super) struct Findings {
     pub(super) read_error: Option<String>,
     /// When this member last used the destination without an error.
     pub(super) reached: Option<Instant>,
+    /// Whether the leader waits for a member that still has the published record.
+    pub(super) lacks_record: bool,
     pub(super) probe_error: Option<String>,
     pub(super) probe_warnings: Vec<String>,
     pub(super) vote_warnings: Vec<String>,

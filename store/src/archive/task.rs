@@ -265,9 +265,12 @@ impl Member {
         loop {
             let (is_stopping, votes) = (stopping.is_cancelled(), votes.borrow().clone());
             let result = self.step(&mut writer, &mut lasting, &votes, is_stopping).await;
-            if result.is_ok() && writer.is_some() {
-                self.health.update(|it| it.reached = Some(Instant::now()));
-            }
+            let (has_written, lacks_record) =
+                (result.is_ok() && writer.is_some(), writer.as_ref().is_some_and(Writer::lacks_record));
+            self.health.update(|it| {
+                it.reached = if has_written { Some(Instant::now()) } else { it.reached.filter(|_| !lacks_record) };
+                it.lacks_record = lacks_record;
+            });
             pause = if result.is_ok() { POLL } else { (2 * pause).min(RETRY_MAX) };
             // After a change of leader, the next one does the work.
             let error = result.err().filter(|_| is_stopping || self.host.status().leading.is_some());

@@ -50,7 +50,7 @@ const STREAM_WINDOW_BYTES: u32 = 2 << 20;
 /// Flow-control window of a connection: a few such streams.
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 /// Streams that a client has reset and we have not yet seen off; gRPC clients cancel calls in bursts.
-const RESET_STREAMS_MAX: usize = 1_024;
+const RESET_STREAMS_MAX: usize = 8_192;
 
 /// How a listener serves.
 #[derive(Clone)]

@@ -72,14 +72,22 @@ async fn settle(ctx: &Context, node: &Handle, past: &Past) -> Result<(), Unserve
     caught_up?;
     node.catch_up().await?;
     let revision = ctx.mvcc.revision();
-    let marked = past.mark.map(|mark| mark.known.unwrap_or(revision));
-    let ahead = outside.as_ref().ok().copied().filter(|outside| *outside > revision);
-    let reason = match (marked, ahead, &outside) {
+    // Above the mark, a jump has done its work.
+    let marked = past.mark.map(|mark| mark.known.unwrap_or(revision)).filter(|known| *known >= revision);
+    let ahead = outside.iter().flatten().copied().max().filter(|outside| *outside > revision);
+    let unread = outside.into_iter().find_map(Result::err);
+    if let Some(error) = unread.as_ref().filter(|_| past.mark.is_some()) {
+        tracing::warn!(target: "store", %error, "cannot read the backups or the archive, which may show a higher revision; the next start reads them again");
+    }
+    let reason = match (marked, ahead, &unread) {
         (Some(_), ..) => "it was restored, or forced into a new cluster".to_owned(),
         (None, Some(ahead), _) => format!("its backups or its archive have revision {ahead}"),
         _ if past.is_copy => "its data directory is a copy".to_owned(),
-        (None, None, Err(error)) => format!("its backups or its archive cannot be read: {error}"),
-        (None, None, Ok(_)) => return Ok(()),
+        (None, None, Some(error)) => format!("its backups or its archive cannot be read: {error}"),
+        (None, None, None) => {
+            forget(past, None).await;
+            return Ok(());
+        }
     };
     let known = marked.max(ahead);
     let is_doubt = known.is_none();
@@ -125,15 +133,22 @@ async fn settle(ctx: &Context, node: &Handle, past: &Past) -> Result<(), Unserve
         }
         sleep(RETRY).await;
     }
+    forget(past, unread.map(|_| Mark { known: Some(marked.unwrap_or(0)) })).await;
+    Ok(())
+}
+
+/// Removes the reasons for a jump from the data directory. A mark that it has is replaced by `kept`.
+async fn forget(past: &Past, kept: Option<Mark>) {
     let (member, is_marked, is_copy) = (past.member.clone(), past.mark.is_some(), past.is_copy);
-    let forget = move || {
-        is_marked.then(|| Mark::remove(&member)).transpose()?;
+    let update = move || {
+        is_marked.then(|| kept.map_or_else(|| Mark::remove(&member), |mark| mark.write(&member))).transpose()?;
         is_copy.then(|| birth::record(&member)).transpose()
     };
-    if let Ok(Err(error)) = simulated::blocking(forget).await {
+    if (is_marked || is_copy)
+        && let Ok(Err(error)) = simulated::blocking(update).await
+    {
         tracing::warn!(target: "store", %error, "cannot update the data directory; the next start may raise the revision again");
     }
-    Ok(())
 }
 
 async fn catch_up(node: &Handle, past: &Past) -> Result<(), Unserved> {
@@ -153,8 +168,8 @@ async fn catch_up(node: &Handle, past: &Past) -> Result<(), Unserved> {
     }
 }
 
-/// The highest revision of this cluster in the scheduled backups and in the archive.
-async fn outside_revision(ctx: &Context, node: &Handle, is_marked: bool) -> io::Result<i64> {
+/// The highest revision of this cluster in the scheduled backups, and that in the archive.
+async fn outside_revision(ctx: &Context, node: &Handle, is_marked: bool) -> [io::Result<i64>; 2] {
     let options = &ctx.extras().options;
     let ids: Vec<u64> = ctx.members.roster().seats.into_keys().chain([node.status().member]).collect();
     let backups = options.backup.directory.clone().map(|path| archive::detached(move || highest_revision(&path, &ids)));
@@ -167,12 +182,10 @@ async fn outside_revision(ctx: &Context, node: &Handle, is_marked: bool) -> io::
         // A member that was killed may have its epoch only in the log.
         let epoch = ctx.members.request_epoch();
         let cluster = node.status().cluster;
-        // A restore begins another epoch, so what it has lost is in the timelines of earlier ones.
-        let read = move || {
-            let own = epoch.map_or(Ok(0), |epoch| archive::highest_revision(&destination, epoch))?;
-            let others =
-                (is_marked || epoch.is_none()).then(|| archive::newest_of_cluster(&destination, cluster, None));
-            Ok(others.transpose()?.flatten().map_or(own, |end| end.revision.max(own)))
+        let read = move || match epoch {
+            _ if is_marked => archive::highest_after_restore(&destination, cluster),
+            Some(epoch) => archive::highest_revision(&destination, epoch),
+            None => Ok(archive::newest_of_cluster(&destination, cluster, None)?.map_or(0, |end| end.revision)),
         };
         let served_meanwhile = async {
             if !node.has_settled_peer().await {
@@ -186,7 +199,6 @@ async fn outside_revision(ctx: &Context, node: &Handle, is_marked: bool) -> io::
         }
     };
     let limit = if is_marked { MARKED_LOOKUP_MAX } else { LOOKUP_MAX };
-    let both = timeout(limit, async { tokio::try_join!(biased; backed_up, archived) }).await;
-    let (backed_up, archived) = both.map_err(|_| io::Error::other("no response in time"))??;
-    Ok(backed_up.max(archived))
+    let (backed_up, archived) = tokio::join!(biased; timeout(limit, backed_up), timeout(limit, archived));
+    [backed_up, archived].map(|found| found.unwrap_or_else(|_| Err(io::Error::other("no response in time"))))
 }

@@ -75,7 +75,9 @@ pub(super) struct Writer {
     listed: Instant,
     swept: Option<Instant>,
     sweep: Option<BoxFuture<'static, io::Result<Swept>>>,
-
+    /// Since when the published record is missing.
+    missed: Option<Instant>,
+    has_other_voters: bool,
     stepped: Time,
 }
 
@@ -117,7 +119,8 @@ impl Writer {
             listed: now,
             swept: None,
             sweep: None,
-
+            missed: None,
+            has_other_voters: votes.0.len() > 1,
             stepped: host.now(),
         };
         lasting.integrity.resume(member, &record);

@@ -26,7 +26,14 @@ const RELIST: Duration = Duration::from_secs(10 * 60);
 /// How often all files are listed.
 const SWEEP: Duration = Duration::from_secs(60 * 60);
 
+/// How long a leader leaves its record missing. Its volume may only be unmounted, and then another member takes over.
+const MISSING_WAIT: Duration = Duration::from_secs(10);
+
 impl Writer {
+    pub(in crate::archive) fn lacks_record(&self) -> bool {
+        self.has_other_voters && self.missed.is_some_and(|at| at.elapsed() < MISSING_WAIT)
+    }
+
     /// Reads the published record if that is due. Returns `false` if another process has replaced it.
     pub(super) async fn guard(&mut self, member: &Member, ledger: &mut Ledger, is_last: bool) -> io::Result<bool> {
         let every = Some(member.interval).filter(|it| !it.is_zero()).map_or(CHECK_MAX, |it| it.min(CHECK_MAX));
@@ -39,6 +46,11 @@ impl Writer {
         match member.quickly(move |destination| Published::fetch_intact(destination, &name)).await? {
             None if self.uploads[0].is_none() || planted::is(NamedBug::ArchiveTrustsItself) => {}
             None => {
+                self.missed.get_or_insert(began);
+                if self.lacks_record() {
+                    member.report_losses(vec![format!("the record of {} is missing", self.timeline.name)], false);
+                    return Err(io::Error::other("waiting for a member that still has the timeline's record"));
+                }
                 tracing::warn!(target: "archive", timeline = self.timeline.name, "the timeline's record is missing or damaged; listing its files");
                 self.relist(member, ledger).await?;
                 (self.published, self.swept) = (None, None);
@@ -53,7 +65,13 @@ impl Writer {
                 self.put_record(member, ledger, false, Some(claim)).await?;
                 tracing::warn!(target: "archive", timeline = self.timeline.name, "a copy of this cluster has asked for its timeline, and will begin another");
             }
-            Some(published) if self.uploads.contains(&Some(published.upload)) => {}
+            Some(published) if self.uploads.contains(&Some(published.upload)) => {
+                // The files that were missing with it may be back too.
+                if self.missed.is_some() {
+                    self.relist(member, ledger).await?;
+                    (self.missed, self.swept) = (None, None);
+                }
+            }
             Some(_) => return Ok(false),
         }
         self.guarded = Some(began);

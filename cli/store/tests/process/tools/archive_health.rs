@@ -156,6 +156,12 @@ async fn a_leader_that_has_lost_the_destination_hands_over_and_an_outage_for_all
     assert!(nodes.iter().all(|node| !node.log().contains("transferring leadership")));
     shell(&nodes[1], &mount).await;
     archived(&nodes[1], put(&nodes[1], "during").await).await;
+
+    // An unmounted volume leaves an empty directory, which takes writes.
+    shell(&nodes[2], &mount).await;
+    run(&nodes[2], &format!("doctor --endpoints={}", url(nodes[2].client_port)), 1, "m0: this member cannot use").await;
+    shell(&nodes[1], "mkdir bare; ln -sfn bare archive").await;
+    archived(&nodes[2], put(&nodes[2], "unmounted").await).await;
 }
 
 #[tokio::test]

@@ -106,6 +106,26 @@ async fn a_replacement_goes_above_a_revision_that_is_ahead_of_the_clock() {
 }
 
 #[tokio::test]
+async fn the_archive_counts_under_a_new_token_and_also_if_it_is_readable_only_later() {
+    let mut node = killed("--archive-to=archive --archive-interval=100ms").await;
+    restore(&node, "saved.db --data-dir=b --bump-revision=50000000000000 --mark-compacted").await;
+    node.add("--data-dir=b");
+    node.start().await;
+    let seen = put(&node, "lost").await;
+    archived(&node, seen).await;
+    node.kill().await;
+    restore(&node, "saved.db --data-dir=c --initial-cluster-token=new").await;
+    shell(&node, "mkdir -p archive/timeline-unreadable/record.json; mv archive away; touch archive").await;
+    node.add("--data-dir=c");
+    node.start().await;
+    stop(&mut node).await;
+    shell(&node, "rm archive; mv away archive").await;
+    node.start().await;
+    assert_not_reused(&node, seen).await;
+    assert!(!node.path("c/member/JUMP").exists());
+}
+
+#[tokio::test]
 async fn a_server_s_store_counts_microseconds_and_a_later_restore_stays_above_it() {
     let mut node = killed("--archive-to=archive --archive-interval=100ms").await;
     shell(&node, "mkdir -p server/pki; touch server/cluster.json").await;
