@@ -182,7 +182,11 @@ begin_image() {
     ln "$work/prefix/bin/$program" "$root/usr/local/bin"
     # Charts and kubeadm expect etcd there.
     for file in "${other_names[@]}"; do ln -s $program "$root/usr/local/bin/$file"; done
-    for file in $(shared_libraries "$binary"); do borrow "$file"; done
+    for file in $(shared_libraries "$binary"); do
+        borrow "$file"
+        # The image has no ld.so.cache, which is how this machine finds the libraries of a compiler in /opt.
+        [[ $file == /lib* || $file == /usr/lib* ]] || { mkdir -p "$root/usr/lib" && ln -s "$file" "$root/usr/lib"; }
+    done
     # Not the bundle in /etc, which also has the private CAs of this machine.
     awk 1 /usr/share/ca-certificates/mozilla/*.crt >"$root/etc/ssl/certs/ca-certificates.crt"
     borrowed+=(/usr/share/ca-certificates/mozilla)

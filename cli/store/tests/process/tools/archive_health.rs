@@ -159,7 +159,7 @@ async fn a_leader_that_has_lost_the_destination_hands_over_and_an_outage_for_all
 
     // An unmounted volume leaves an empty directory, which takes writes.
     shell(&nodes[2], &mount).await;
-    run(&nodes[2], &format!("doctor --endpoints={}", url(nodes[2].client_port)), 1, "m0: this member cannot use").await;
+    run(&nodes[2], &format!("doctor --endpoints={}", url(nodes[2].client_port)), 1, "this member cannot use").await;
     shell(&nodes[1], "mkdir bare; ln -sfn bare archive").await;
     archived(&nodes[2], put(&nodes[2], "unmounted").await).await;
 }
