@@ -35,7 +35,7 @@ release = FAIRLEAD_COMMIT=$$(scripts/commit.sh) $(if $(filter yes,$(PORTABLE)),$
 
 # $(call prepare,NEEDS,PROFILE[,CPU_MINUTES]): warns of a first build, installs what is missing, builds RocksDB and points cargo at it.
 define prepare
-[ -d "$(CARGO_TARGET_DIR)/$(2)" ] || echo "make: the first build is long$(if $(3), ($(3) CPU-minutes on a 2 GHz Xeon)); later ones reuse $(CARGO_TARGET_DIR)"
+[ -d "$(CARGO_TARGET_DIR)/$(2)" ] || echo "make: the first build is long$(if $(3), ($(3) CPU-minutes on an AMD EPYC)); later ones reuse $(CARGO_TARGET_DIR)"
 scripts/setup.sh $(1)
 scripts/configure-cargo.sh "$(CARGO_TARGET_DIR)"
 . scripts/rocksdb.sh "$(CARGO_TARGET_DIR)"
@@ -47,7 +47,7 @@ help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):[^#]*## (.*)/  make \1\t\2/' | expand -t 20
 
 demo: ## a whole cluster and a prompt to break it with; ARGS="--keep DIR" goes through
-	@$(call prepare,build,debug,44)
+	@$(call prepare,build,debug,30)
 	$(call dev_build,fairlead)
 	exec "$(BINARY)" demo $(ARGS)
 
@@ -58,7 +58,7 @@ test: ## the tests of CI; TEST=words runs those whose names hold them, ARGS="--o
 	exec scripts/test.py --cargo=--locked $(ARGS) -- $(TEST)
 
 store-demo: ## three members of the store and a prompt to break them with; builds no Kubernetes
-	@$(call prepare,store-demo,debug,28)
+	@$(call prepare,store-demo,debug)
 	$(call dev_build,etcd)
 	exec "$(CARGO_TARGET_DIR)/debug/etcd" demo $(ARGS)
 
@@ -183,7 +183,7 @@ lint: ## rustfmt's check and clippy, tests included; ruff, mypy, shellcheck, gof
 	scripts/lint.sh --locked --workspace
 
 store: ## bin/etcd: the store and its commands, without Kubernetes (release profile); PORTABLE=yes links it statically
-	@$(call prepare,store,release,36)
+	@$(call prepare,store,release)
 	$(call release,--config profile.release.lto=false --locked --package fairlead-store-cli --bin etcd)
 	mkdir -p bin
 	# `make build` leaves a link to bin/fairlead here.
@@ -202,7 +202,7 @@ large: ## three members with 30 GB of pods each under faults, and one with 100 G
 	scripts/large.py --binary "$${FAIRLEAD_BIN:-bin/etcd}" --bench "$${BENCH_BIN:-$(CARGO_TARGET_DIR)/release/store-bench}" $(ARGS)
 
 build: ## bin/fairlead, and bin/etcd, a link to it (release profile); PORTABLE=yes links it for glibc 2.34
-	@$(call prepare,build,release,80)
+	@$(call prepare,build,release,58)
 	$(call release,--locked --package fairlead-cli --bin fairlead)
 	mkdir -p bin
 	install -m 755 "$(CARGO_TARGET_DIR)/release/fairlead" bin/fairlead
