@@ -28,6 +28,7 @@ mod output;
 mod plane;
 pub(in crate::cluster) mod ports;
 mod relay;
+mod signal;
 mod supervised;
 mod target;
 
@@ -39,6 +40,7 @@ pub use member::Member;
 pub(crate) use network::{Network, Rule};
 pub use plane::{Apiserver, Plane};
 pub use ports::Port;
+pub use signal::signal_child;
 pub use supervised::{State, Supervised, Terminated};
 pub use target::Target;
 pub(crate) use target::is_our_etcd;

@@ -9,13 +9,13 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::Error;
 use super::guard::Guard;
 use super::output::{Progress, SharedChild, follow, tail};
+use super::{Error, signal_child};
 
 /// How long a killed process may take to be gone.
 const GONE_WITHIN: Duration = Duration::from_secs(20);
@@ -237,7 +237,7 @@ impl Supervised {
             return Err(stopped());
         }
         let pid = Pid::from_raw(child.id() as i32).ok_or_else(stopped)?;
-        kill_process(pid, signal).map_err(|errno| failed(errno.into()))
+        signal_child(pid, signal).map_err(|errno| failed(errno.into()))
     }
 
     fn set_paused(&self, paused: bool) {

@@ -72,7 +72,11 @@ impl Node {
 
     pub(crate) fn signal(&self, signal: rustix::process::Signal) {
         let pid = self.process.as_ref().unwrap().id().unwrap();
-        rustix::process::kill_process(rustix::process::Pid::from_raw(pid.cast_signed()).unwrap(), signal).unwrap();
+        fairlead_chaos_tests::cluster::process::signal_child(
+            rustix::process::Pid::from_raw(pid.cast_signed()).unwrap(),
+            signal,
+        )
+        .unwrap();
     }
 
     /// Kills the process, if it runs.

@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use fairlead_etcd_client::kv;
 use fairlead_task::SpawnBoxed as _;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal};
 use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 
@@ -39,7 +39,11 @@ async fn succeeds(mut child: Child) {
 }
 
 fn signal(child: &Child, signal: Signal) {
-    kill_process(Pid::from_raw(child.id().unwrap().cast_signed()).unwrap(), signal).unwrap();
+    fairlead_chaos_tests::cluster::process::signal_child(
+        Pid::from_raw(child.id().unwrap().cast_signed()).unwrap(),
+        signal,
+    )
+    .unwrap();
 }
 
 async fn terminate(child: Child) {

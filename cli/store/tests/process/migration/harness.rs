@@ -8,7 +8,7 @@ use fairlead_chaos_tests::cluster::process::{PATIENT, Port, Target};
 use fairlead_etcd_client::{self as etcd, Credentials, kv};
 use fairlead_proto::etcd::authpb::permission::Type;
 use fairlead_proto::etcd::etcdserverpb as pb;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
@@ -152,7 +152,8 @@ impl Server {
 
     pub(super) fn signal(&self, signal: Signal) {
         let pid = self.process.as_ref().unwrap().id().unwrap();
-        kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), signal).unwrap();
+        fairlead_chaos_tests::cluster::process::signal_child(Pid::from_raw(pid.cast_signed()).unwrap(), signal)
+            .unwrap();
     }
 
     pub(super) async fn exited(&mut self) {
