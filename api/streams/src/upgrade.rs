@@ -44,6 +44,10 @@ fn requests(headers: &HeaderMap, protocol: &str) -> bool {
     requested(headers).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(protocol.as_bytes()))
 }
 
+pub(crate) fn is_spdy(headers: &HeaderMap) -> bool {
+    requests(headers, SPDY)
+}
+
 pub(crate) fn is_websocket(headers: &HeaderMap) -> bool {
     requests(headers, "websocket")
 }

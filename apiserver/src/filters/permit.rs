@@ -36,6 +36,8 @@ const CHECK_WAIT_MAX: Duration = Duration::from_secs(1);
 const DENIED_MAX: Duration = Duration::from_secs(5);
 const DENIED_CHECK_EVERY: Duration = Duration::from_millis(250);
 
+pub(crate) const ENDED: &str = "the request is no longer authorized";
+
 /// Whether a request lasts for as long as its client wants.
 pub(super) fn stays_open(info: &Info, headers: &http::HeaderMap) -> bool {
     is_long_running(info) || headers.contains_key(UPGRADE)
@@ -226,7 +228,7 @@ impl http_body::Body for Guarded {
             return Pin::new(&mut this.body).poll_frame(cx);
         }
         this.body = Body::empty();
-        Poll::Ready((this.how == Stop::Cut).then(|| Err(axum::Error::new("the request is no longer authorized"))))
+        Poll::Ready((this.how == Stop::Cut).then(|| Err(axum::Error::new(ENDED))))
     }
 
     fn is_end_stream(&self) -> bool {

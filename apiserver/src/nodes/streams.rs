@@ -1,7 +1,8 @@
 //! `pods/exec`, `pods/attach` and `pods/portforward`.
 //!
-//! kubectl's two WebSocket protocols end here and continue as SPDY, because kubelets and runtimes may not serve them. All other
-//! protocols are negotiated by the kubelet and relayed unchanged.
+//! kubectl's two WebSocket protocols end here and continue as SPDY, because kubelets and runtimes may not serve them. A command
+//! over SPDY ends here too, so that its client is told if it is cut short. All other protocols are negotiated by the kubelet and
+//! relayed unchanged.
 
 use axum::body::{Body, to_bytes};
 use fairlead_api::status::{Reason, Status};
@@ -15,7 +16,7 @@ use http::{HeaderMap, Method, Request, Response, StatusCode};
 use super::dial::{self, Target};
 use super::{Nodes, container, proxy, rejection};
 use crate::endpoints::parameters::Parameters;
-use crate::filters::permit::Upgrade;
+use crate::filters::permit::{self, Upgrade};
 
 /// What becomes of the client's connection.
 enum Relay {
@@ -78,12 +79,17 @@ pub(super) async fn serve(
     *outgoing.headers_mut() = headers;
     let response = nodes.dialer.send(&target, outgoing).await;
     let mut response = response.map_err(|error| Status::unknown(format!("error dialing backend: {error}")))?;
-    let client = Upgrade::take(&mut request);
+    let mut client = Upgrade::take(&mut request);
     match (relay, response.status()) {
         (Relay::Command(server), StatusCode::SWITCHING_PROTOCOLS) => {
             let switching = server.response();
+            // It ends only the command, so that the client still gets the reason.
+            let permit = std::mem::take(&mut client.permit);
             nodes.tunnel(client, hyper::upgrade::on(&mut response), |client, kubelet| {
-                server.serve(client, None, |streams| command::run(kubelet, streams)).boxed()
+                let or_ended = |outcome: Option<_>| outcome.unwrap_or_else(|| Err(permit::ENDED.to_owned()));
+                server
+                    .serve(client, None, move |streams| permit.run(command::run(kubelet, streams)).map(or_ended))
+                    .boxed()
             });
             Ok(switching)
         }

@@ -191,14 +191,17 @@ fn a_log_and_a_command_end_with_their_role() {
     let mut open = [
         Background::spawn(&mut cluster.command(TENANT, "logs it --follow")),
         Background::spawn(cluster.command(TENANT, "exec it --").args(ticks)),
+        Background::spawn(
+            cluster.command(TENANT, "exec it --").args(ticks).env("KUBECTL_REMOTE_COMMAND_WEBSOCKETS", "false"),
+        ),
     ];
     open.iter().for_each(|process| drop(process.line("tick")));
     // She may still look.
     cluster.admin("create role look --verb=get --resource=pods,pods/log,pods/exec");
     cluster.admin("create rolebinding look --role=look --user=ann");
     cluster.admin("delete rolebinding ann");
-    let [log, command] = &mut open;
-    assert!(!ends(command) && log.child.try_wait().unwrap().is_none());
+    let [log, command, over_spdy] = &mut open;
+    assert!(!ends(command) && !ends(over_spdy) && log.child.try_wait().unwrap().is_none());
     cluster.admin("delete rolebinding look");
     assert!(!ends(log));
 }

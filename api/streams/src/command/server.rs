@@ -11,7 +11,7 @@ use super::messages::{decode_sizes, encode_outcome};
 use super::{Options, Outcome, STREAM_CREATION_TIMEOUT, Streams, V4};
 use crate::link::{Duplex, Frame};
 use crate::spdy::{Role, Session};
-use crate::upgrade::{Handshake, Rejection, offers_websocket};
+use crate::upgrade::{Handshake, Rejection, is_spdy, offers_websocket};
 use crate::{Io, websocket};
 
 const V3: &str = "v3.channel.k8s.io";
@@ -24,9 +24,10 @@ const STREAM_TYPES: [&str; 5] = ["stdin", "stdout", "stderr", "error", "resize"]
 
 type Slots = [Option<Duplex>; 5];
 
-/// Whether a request is for a protocol that kubelets and runtimes may not know, so that a proxy has to translate it to SPDY.
+/// Whether a proxy has to end a request's protocol itself. Kubelets and runtimes may not know the newest one over WebSocket, and a
+/// client of SPDY takes a connection that is cut for a command that has succeeded.
 pub fn needs_translation(headers: &HeaderMap) -> bool {
-    offers_websocket(headers, V5)
+    offers_websocket(headers, V5) || is_spdy(headers)
 }
 
 /// An accepted request for exec or attach.
