@@ -75,21 +75,14 @@ pub(crate) fn highest_revision(destination: &Destination, epoch: u64) -> io::Res
     Ok(highest)
 }
 
-/// The highest revision that a cluster may have had before its restore, which began another epoch and may have changed its id.
+/// For each timeline, the revision that a cluster may have had there before its restore. That began another epoch, and may have
+/// changed its id.
 ///
 /// Any timeline may be its own, but one of another id does not take it beyond 14 digits. Blocks.
-pub(crate) fn highest_after_restore(destination: &Destination, id: u64) -> io::Result<i64> {
-    let mut highest = 0;
-    for name in destination.directories()?.into_iter().filter(|name| name.starts_with(TIMELINE_PREFIX)) {
-        let end = end_of(destination, name.clone(), true).unwrap_or_else(|error| {
-            tracing::warn!(target: "archive", timeline = name, %error, "cannot read a timeline, which may show a higher revision");
-            None
-        });
-        let counts =
-            |end: &End| end.revision < SHORT_REVISIONS_END || [end.cluster_id, end.flags_id].contains(&Some(id));
-        highest = highest.max(end.filter(counts).map_or(0, |end| end.revision));
-    }
-    Ok(highest)
+pub(crate) fn revisions_before_restore(destination: &Destination, id: u64) -> io::Result<Vec<io::Result<i64>>> {
+    let counts = |end: &End| end.revision < SHORT_REVISIONS_END || [end.cluster_id, end.flags_id].contains(&Some(id));
+    let revision = |name| Ok(end_of(destination, name, true)?.filter(counts).map_or(0, |end| end.revision));
+    Ok(destination.directories()?.into_iter().filter(|name| name.starts_with(TIMELINE_PREFIX)).map(revision).collect())
 }
 
 /// The timeline with the highest revision among those of a cluster id, and of `--archive-name` if that is set. Blocks.

@@ -47,7 +47,7 @@ pub(crate) use agreement::{WISHES_PATH, wishes};
 
 pub use choose::TimelineInfo;
 pub use ends::{End, visit_ends};
-pub(crate) use ends::{highest_after_restore, highest_revision, newest_of_cluster};
+pub(crate) use ends::{highest_revision, newest_of_cluster, revisions_before_restore};
 pub use envelope::{Keys, unpack_backup};
 pub use lone::LoneBackup;
 pub use point::{Change, Extracted, NamedPoint, Point, Position, Range};

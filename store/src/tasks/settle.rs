@@ -68,7 +68,7 @@ async fn renew_birth(ctx: &Context, node: &Handle, past: &Past) {
 async fn settle(ctx: &Context, node: &Handle, past: &Past) -> Result<(), Unserved> {
     // Read first, so that nothing in them is ahead of this member unless the cluster has lost it.
     let (outside, caught_up) =
-        tokio::join!(biased; outside_revision(ctx, node, past.mark.is_some()), catch_up(node, past));
+        tokio::join!(biased; outside_revisions(ctx, node, past.mark.is_some()), catch_up(node, past));
     caught_up?;
     node.catch_up().await?;
     let revision = ctx.mvcc.revision();
@@ -168,8 +168,8 @@ async fn catch_up(node: &Handle, past: &Past) -> Result<(), Unserved> {
     }
 }
 
-/// The highest revision of this cluster in the scheduled backups, and that in the archive.
-async fn outside_revision(ctx: &Context, node: &Handle, is_marked: bool) -> [io::Result<i64>; 2] {
+/// The highest revisions of this cluster in the scheduled backups and in the archive. A part that cannot be read hides no other.
+async fn outside_revisions(ctx: &Context, node: &Handle, is_marked: bool) -> Vec<io::Result<i64>> {
     let options = &ctx.extras().options;
     let ids: Vec<u64> = ctx.members.roster().seats.into_keys().chain([node.status().member]).collect();
     let backups = options.backup.directory.clone().map(|path| archive::detached(move || highest_revision(&path, &ids)));
@@ -178,14 +178,16 @@ async fn outside_revision(ctx: &Context, node: &Handle, is_marked: bool) -> [io:
         backups.await.map(|found| found.map_or(0, |(revision, _)| revision))
     };
     let archived = async {
-        let Some(destination) = options.archive.destination.clone() else { return Ok(0) };
+        let Some(destination) = options.archive.destination.clone() else { return Ok(Vec::new()) };
         // A member that was killed may have its epoch only in the log.
         let epoch = ctx.members.request_epoch();
         let cluster = node.status().cluster;
         let read = move || match epoch {
-            _ if is_marked => archive::highest_after_restore(&destination, cluster),
-            Some(epoch) => archive::highest_revision(&destination, epoch),
-            None => Ok(archive::newest_of_cluster(&destination, cluster, None)?.map_or(0, |end| end.revision)),
+            _ if is_marked => archive::revisions_before_restore(&destination, cluster),
+            Some(epoch) => Ok(vec![archive::highest_revision(&destination, epoch)]),
+            None => {
+                Ok(Vec::from_iter(archive::newest_of_cluster(&destination, cluster, None)?.map(|end| Ok(end.revision))))
+            }
         };
         let served_meanwhile = async {
             if !node.has_settled_peer().await {
@@ -194,11 +196,14 @@ async fn outside_revision(ctx: &Context, node: &Handle, is_marked: bool) -> [io:
         };
         tokio::select! {
             biased;
-            () = served_meanwhile => Ok(0),
-            revision = archive::detached(read) => revision,
+            () = served_meanwhile => Ok(Vec::new()),
+            revisions = archive::detached(read) => revisions,
         }
     };
     let limit = if is_marked { MARKED_LOOKUP_MAX } else { LOOKUP_MAX };
     let (backed_up, archived) = tokio::join!(biased; timeout(limit, backed_up), timeout(limit, archived));
-    [backed_up, archived].map(|found| found.unwrap_or_else(|_| Err(io::Error::other("no response in time"))))
+    let late = |_| io::Error::other("no response in time");
+    let mut revisions = archived.map_err(late).flatten().unwrap_or_else(|error| vec![Err(error)]);
+    revisions.push(backed_up.map_err(late).flatten());
+    revisions
 }

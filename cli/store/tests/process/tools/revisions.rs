@@ -115,13 +115,20 @@ async fn the_archive_counts_under_a_new_token_and_also_if_it_is_readable_only_la
     archived(&node, seen).await;
     node.kill().await;
     restore(&node, "saved.db --data-dir=c --initial-cluster-token=new").await;
-    shell(&node, "mkdir -p archive/timeline-unreadable/record.json; mv archive away; touch archive").await;
     node.add("--data-dir=c");
-    node.start().await;
-    stop(&mut node).await;
-    shell(&node, "rm archive; mv away archive").await;
+    let hide_records = "for record in archive/*/record.json; do mv $record $record.away; mkdir $record; done";
+    for change in ["mv archive away; touch archive", &format!("rm archive; mv away archive; {hide_records}")] {
+        shell(&node, change).await;
+        node.start().await;
+        stop(&mut node).await;
+    }
+    let show_records = "for away in archive/*/record.json.away; do rmdir ${away%.away}; mv $away ${away%.away}; done";
+    shell(&node, &format!("{show_records}; mkdir -p archive/timeline-unreadable/record.json")).await;
     node.start().await;
     assert_not_reused(&node, seen).await;
+    stop(&mut node).await;
+    shell(&node, "rm -r archive/timeline-unreadable").await;
+    node.start().await;
     assert!(!node.path("c/member/JUMP").exists());
 }
 

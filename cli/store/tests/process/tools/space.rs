@@ -92,7 +92,7 @@ async fn deleting_and_compacting_is_a_way_out_of_a_full_disk() {
     let (client, mut batches) = (node.client(), 0);
     while put_batch(&node, batches).await.is_ok() {
         batches += 1;
-        // A member looks at its disk once a second.
+        // Limits the rate: a member looks at its disk once a second, and the reserve must last that long.
         tokio::time::sleep(std::time::Duration::from_millis(30)).await;
     }
     assert!(batches > 200, "{batches}");
