@@ -238,7 +238,7 @@ impl Store {
         let Store { config, membership, mut running, context, rooms, mut listeners, stop, past, _dir } = self;
         let (mut tasks, mut clients): (Tasks, Tasks) = Default::default();
         let archiver = archive::Archiver::start(&context, running.feed(), &config)?;
-        let members = crate::http::peer_routes(&context);
+        let members = crate::http::peer_routes(&context, Arc::clone(&archiver.health));
         let routes = Routes::new(
             &context,
             running.peer_routes(&config).into_axum_router().merge(members),

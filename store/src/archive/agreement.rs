@@ -1,15 +1,16 @@
 //! What one member's flags or clock must not decide alone. Each member asks the voters for theirs.
 
 use std::collections::BTreeSet;
+use std::io;
 
 use serde::{Deserialize, Serialize};
 
-use super::Time;
 use super::record::Retention;
+use super::{Health, Time};
 use crate::Options;
 use crate::time::clock::{SKEW_MAX, majority_offset};
 
-/// The path of the peer port that has a member's [`Wishes`] and its time.
+/// The path of the peer port that has a member's [`Vote`].
 pub(crate) const WISHES_PATH: &str = "/members/archive";
 
 /// A member's flags. One without an archive has the default.
@@ -40,27 +41,36 @@ struct Response {
     wishes: Wishes,
     /// In microseconds since 1970.
     time: u64,
+    #[serde(default)]
+    has_record: bool,
 }
 
 /// The response of [`WISHES_PATH`].
-pub(crate) fn wishes(options: &Options) -> impl Serialize + use<> {
-    Response { wishes: Wishes::of(options), time: Time::now().0 }
+pub(crate) fn wishes(options: &Options, health: &Health) -> impl Serialize + use<> {
+    Response { wishes: Wishes::of(options), time: Time::now().0, has_record: health.has_record() }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Vote {
     pub(super) wishes: Wishes,
     /// The microseconds by which its clock is ahead, unless its response was too slow to tell.
     pub(super) offset: Option<i64>,
+    /// Whether it has just read the timeline's record at its destination.
+    pub(super) has_record: bool,
 }
 
 impl Vote {
     pub(super) fn decode(response: &[u8], sent: Time, received: Time) -> Option<Vote> {
-        let Response { wishes, time } = serde_json::from_slice(response).ok()?;
+        let Response { wishes, time, has_record } = serde_json::from_slice(response).ok()?;
         let offset = time.cast_signed().saturating_sub(sent.0.midpoint(received.0).cast_signed());
-        Some(Vote { wishes, offset: (sent.distance(received) < SKEW_MAX / 2).then_some(offset) })
+        Some(Vote { wishes, offset: (sent.distance(received) < SKEW_MAX / 2).then_some(offset), has_record })
     }
 }
+
+/// The leader's destination lacks the timeline's record, and another voter's has it.
+#[derive(Debug, thiserror::Error)]
+#[error("the timeline's record is missing here, but another member has it; is the volume mounted?")]
+pub(super) struct RecordElsewhere;
 
 /// The last responses of all voters, this member's first.
 #[derive(Clone, Debug)]
@@ -69,6 +79,12 @@ pub(super) struct Votes(pub(super) Vec<Option<Vote>>);
 impl Votes {
     fn wishes(&self) -> impl Iterator<Item = &Wishes> {
         self.0.iter().flatten().map(|it| &it.wishes)
+    }
+
+    /// Call before a missing record is written again. An unmounted volume leaves an empty directory, which takes writes.
+    pub(super) fn require_record_nowhere(&self) -> io::Result<()> {
+        let is_elsewhere = self.0.iter().skip(1).flatten().any(|it| it.has_record);
+        if is_elsewhere { Err(io::Error::other(RecordElsewhere)) } else { Ok(()) }
     }
 
     /// The least that is enough for a majority, if a majority has responded with an archive.
@@ -135,7 +151,7 @@ mod tests {
             recipients: Vec::from_iter((backups == 60).then(|| "key".to_owned())),
             is_plain: false,
         };
-        Votes(backups.iter().map(|it| (*it > 0).then(|| Vote { wishes: wishes(*it), offset: None })).collect())
+        Votes(backups.iter().map(|it| (*it > 0).then(|| Vote { wishes: wishes(*it), ..Vote::default() })).collect())
     }
 
     #[test]

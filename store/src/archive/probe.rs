@@ -13,13 +13,9 @@ use super::retention;
 use super::task::{Member, POLL, detached};
 use crate::raft::Feed;
 
-/// How often the destination is read, and how often while that fails or the timeline has no backup yet.
-const READ_EVERY: Duration = Duration::from_secs(20);
-const RETRY_EVERY: Duration = Duration::from_secs(5);
+const READ_EVERY: Duration = Duration::from_secs(5);
 
-/// For how long a success shows that the destination is reachable.
-const REACHABLE_FOR: Duration = Duration::from_secs(25);
-/// After how long without one a leader hands over. By then, an outage for all members has ended the others' successes too.
+/// After how long without a success a leader hands over. By then, an outage for all members has ended the others' successes too.
 const LOST_AFTER: Duration = Duration::from_secs(35);
 
 /// How often a small file is written and deleted, unless that fails.
@@ -59,9 +55,8 @@ fn probe(destination: &Destination, timeline: Option<&str>, file: Option<&str>) 
 pub(super) async fn report_contact(feed: &Feed, health: &Health) {
     let began = Instant::now();
     loop {
-        let (reached, lacks_record) = health.read(|it| (it.reached, it.lacks_record));
-        let is_reachable = reached.is_some_and(|at| at.elapsed() < REACHABLE_FOR);
-        feed.set_contact(is_reachable, lacks_record || reached.unwrap_or(began).elapsed() >= LOST_AFTER);
+        let is_lost = health.read(|it| it.is_record_elsewhere || it.reached.unwrap_or(began).elapsed() >= LOST_AFTER);
+        feed.set_contact(health.is_reachable(), is_lost);
         tokio::time::sleep(2 * POLL).await;
     }
 }
@@ -97,8 +92,9 @@ pub(super) async fn run(member: &Member) {
         if let Some(error) = error.as_ref().filter(|_| member.health.read(|it| it.probe_error.is_none())) {
             tracing::error!(target: "archive", error, "this member cannot use the archive's destination");
         }
-        let next = Instant::now() + if error.is_none() && timeline.is_some() { READ_EVERY } else { RETRY_EVERY };
+        let next = Instant::now() + READ_EVERY;
         member.health.update(|it| {
+            (it.is_probed, it.has_record) = (result.is_ok(), result.as_ref().is_ok_and(|it| it.generation.is_some()));
             (it.probe_error, it.probe_warnings, it.probed_check) = (error, result.unwrap_or_default().warnings, check);
             it.reached = reached.or(it.reached);
         });

@@ -327,8 +327,10 @@ mod tests {
     /// A voter with the key `-` does not respond.
     fn adopt(record: &mut Record, keys: &str) -> String {
         use super::super::agreement::{Vote, Wishes};
-        let vote =
-            |key: &str| Vote { wishes: Wishes { recipients: vec![key.to_owned()], ..Wishes::default() }, offset: None };
+        let vote = |key: &str| Vote {
+            wishes: Wishes { recipients: vec![key.to_owned()], ..Wishes::default() },
+            ..Vote::default()
+        };
         record.adopt(&Votes(keys.split(' ').map(|key| (key != "-").then(|| vote(key))).collect()));
         record.recipients.join(" ")
     }

@@ -20,6 +20,8 @@ const CHECK_EVERY: Duration = Duration::from_secs(10);
 const CHECK_WAIT: Duration = Duration::from_secs(4);
 /// How long a leader may take for its first look at the archive, and for a timeline's first backup.
 const START_MAX: Duration = Duration::from_secs(30);
+/// For how long a success shows that the destination is reachable.
+const REACHABLE_FOR: Duration = Duration::from_secs(25);
 const LOSSES_SHOWN: usize = 5;
 
 /// What a member knows about the archive.
@@ -87,8 +89,11 @@ pub(super) struct Findings {
     pub(super) read_error: Option<String>,
     /// When this member last used the destination without an error.
     pub(super) reached: Option<Instant>,
-    /// Whether the leader waits for a member that still has the published record.
-    pub(super) lacks_record: bool,
+    /// Whether its last probe has succeeded, and whether that has found the timeline's record.
+    pub(super) is_probed: bool,
+    pub(super) has_record: bool,
+    /// Whether it leads, and only another member has that record.
+    pub(super) is_record_elsewhere: bool,
     pub(super) probe_error: Option<String>,
     pub(super) probe_warnings: Vec<String>,
     pub(super) vote_warnings: Vec<String>,
@@ -159,6 +164,14 @@ impl Health {
 
     pub(super) fn read<T>(&self, read: impl FnOnce(&Findings) -> T) -> T {
         read(&self.findings.borrow())
+    }
+
+    pub(super) fn is_reachable(&self) -> bool {
+        self.read(|it| it.is_probed && it.reached.is_some_and(|at| at.elapsed() < REACHABLE_FOR))
+    }
+
+    pub(super) fn has_record(&self) -> bool {
+        self.is_reachable() && self.read(|it| it.has_record)
     }
 
     pub(super) fn wanted_check(&self) -> u64 {

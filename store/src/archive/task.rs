@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::agreement::{Vote, Votes, Wishes};
+use super::agreement::{RecordElsewhere, Vote, Votes, Wishes};
 use super::host::{self, Host, Running};
 use super::metrics::Metrics;
 use super::writer::{Lasting, Writer};
@@ -237,7 +237,7 @@ impl Member {
 
     /// Asks the voters, and corrects the clock.
     async fn vote(&self) -> Votes {
-        let own = Vote { wishes: self.wishes.clone(), offset: Some(0) };
+        let own = Vote { wishes: self.wishes.clone(), offset: Some(0), ..Vote::default() };
         let votes = Votes(std::iter::once(Some(own)).chain(self.host.ask_voters().await).collect());
         let (offset, mut warnings) = (votes.clock_offset(), Vec::new());
         offset.inspect(|offset| self.host.clock().correct(self.host.own_time(), *offset));
@@ -265,11 +265,10 @@ impl Member {
         loop {
             let (is_stopping, votes) = (stopping.is_cancelled(), votes.borrow().clone());
             let result = self.step(&mut writer, &mut lasting, &votes, is_stopping).await;
-            let (has_written, lacks_record) =
-                (result.is_ok() && writer.is_some(), writer.as_ref().is_some_and(Writer::lacks_record));
+            let cause = result.as_ref().err().and_then(io::Error::get_ref);
             self.health.update(|it| {
-                it.reached = if has_written { Some(Instant::now()) } else { it.reached.filter(|_| !lacks_record) };
-                it.lacks_record = lacks_record;
+                it.reached = (result.is_ok() && writer.is_some()).then(Instant::now).or(it.reached);
+                it.is_record_elsewhere = cause.is_some_and(|cause| cause.is::<RecordElsewhere>());
             });
             pause = if result.is_ok() { POLL } else { (2 * pause).min(RETRY_MAX) };
             // After a change of leader, the next one does the work.

@@ -1,5 +1,8 @@
 //! What the background tasks of other members ask for on the peer port.
 
+use std::future::ready;
+use std::sync::Arc;
+
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
@@ -7,18 +10,15 @@ use axum::{Json, Router};
 use bytes::Bytes;
 use http::StatusCode;
 
+use crate::archive;
 use crate::rpc::{ClusterService, Context};
 use crate::tasks::corruption;
 
 /// The `/members` paths of the peer port.
-pub(crate) fn peer_routes(ctx: &Context) -> Router {
-    let for_members =
-        Router::new().route(corruption::PATH, post(hash)).route(crate::archive::WISHES_PATH, post(wishes));
+pub(crate) fn peer_routes(ctx: &Context, health: Arc<archive::Health>) -> Router {
+    let wishes = move |State(ctx): State<Context>| ready(Json(archive::wishes(&ctx.extras().options, &health)));
+    let for_members = Router::new().route(corruption::PATH, post(hash)).route(archive::WISHES_PATH, post(wishes));
     ClusterService::new(ctx.clone()).peer_routes(for_members)
-}
-
-async fn wishes(State(ctx): State<Context>) -> Response {
-    Json(crate::archive::wishes(&ctx.extras().options)).into_response()
 }
 
 async fn hash(State(ctx): State<Context>, body: Bytes) -> Response {

@@ -190,7 +190,7 @@ async fn outside_revisions(ctx: &Context, node: &Handle, is_marked: bool) -> Vec
             }
         };
         let served_meanwhile = async {
-            if !node.has_settled_peer().await {
+            if is_marked || !node.has_settled_peer().await {
                 std::future::pending::<()>().await;
             }
         };

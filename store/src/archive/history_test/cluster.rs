@@ -131,6 +131,8 @@ pub(super) struct Machine {
     pub(super) is_up: AtomicBool,
     pub(super) wishes: Wishes,
     pub(super) disk: u64,
+    /// That of its last process.
+    pub(super) health: Mutex<Arc<crate::archive::Health>>,
 }
 
 pub(super) struct Cluster {
@@ -235,7 +237,8 @@ impl Host for Process {
     async fn ask_voters(&self) -> Vec<Option<Vote>> {
         let vote = |it: &Machine| {
             let offset = Some(it.offset.load(Relaxed) - self.machine().offset.load(Relaxed));
-            it.is_up.load(Relaxed).then(|| Vote { wishes: it.wishes.clone(), offset })
+            let has_record = it.health.lock().unwrap().has_record();
+            it.is_up.load(Relaxed).then(|| Vote { wishes: it.wishes.clone(), offset, has_record })
         };
         self.cluster.machines.iter().enumerate().filter(|it| it.0 != self.index).map(|it| vote(it.1)).collect()
     }

@@ -214,12 +214,12 @@ impl World {
         self.site().has_lost_files = true;
         self.judge(self.production)?;
         self.pass(6, false).await;
-        if kind == 3 && member.metrics.gaps.get() == gaps {
+        if kind == 3 && member.metrics.gaps.get() == gaps && member.health.read(|it| it.write_error.is_none()) {
             return Err("an emptied archive was not reported".to_owned());
         }
-        // The leader first lets another member take over.
+        // The leader waits until the other members miss the record too.
         self.pass(if kind >= 2 { 13 } else { 0 }, false).await;
-        if kind == 3 && self.open(None).unwrap().problems().is_empty() {
+        if kind == 3 && (member.metrics.gaps.get() == gaps || self.open(None).unwrap().problems().is_empty()) {
             return Err("an emptied archive does not show its loss".to_owned());
         }
         // As `doctor` does. The leader's own listing would take ten minutes.

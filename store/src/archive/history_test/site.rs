@@ -67,6 +67,7 @@ impl Site {
                 is_up,
                 wishes: Wishes { retention, recipients, is_plain: false },
                 disk: simulated::number(),
+                health: Default::default(),
             }
         };
         let cluster = Arc::new(Cluster {
@@ -122,6 +123,7 @@ impl Site {
             metrics: Metrics::register(&prometheus::Registry::new()).unwrap(),
             health: Arc::default(),
         });
+        *self.cluster.machines[index].health.lock().unwrap() = member.health.clone();
         self.cluster.machines[index].is_up.store(true, Relaxed);
         let (stopping, running) = (CancellationToken::new(), member.clone());
         let token = stopping.clone();

@@ -75,9 +75,8 @@ pub(super) struct Writer {
     listed: Instant,
     swept: Option<Instant>,
     sweep: Option<BoxFuture<'static, io::Result<Swept>>>,
-    /// Since when the published record is missing.
-    missed: Option<Instant>,
-    has_other_voters: bool,
+    /// Whether the published record was missing when it was last read.
+    was_missing: bool,
     stepped: Time,
 }
 
@@ -119,8 +118,7 @@ impl Writer {
             listed: now,
             swept: None,
             sweep: None,
-            missed: None,
-            has_other_voters: votes.0.len() > 1,
+            was_missing: false,
             stepped: host.now(),
         };
         lasting.integrity.resume(member, &record);
@@ -156,7 +154,7 @@ impl Writer {
         is_last: bool,
     ) -> io::Result<bool> {
         let Lasting { ledger, backups, integrity, .. } = lasting;
-        if !self.guard(member, ledger, is_last).await? {
+        if !self.guard(member, ledger, votes, is_last).await? {
             return Ok(false);
         }
         self.stepped = member.host.now();
@@ -170,7 +168,7 @@ impl Writer {
             let is_due = is_last || self.uploaded.is_none_or(|at| at.elapsed() >= member.interval);
             while !self.upload_changes(member, ledger, is_due).await? && is_last {}
         }
-        if !self.publish(member, ledger, is_last).await? {
+        if !self.publish(member, ledger, votes, is_last).await? {
             return Ok(false);
         }
         // With segments only after an upload, so that no backup is prepared for a destination that is down.

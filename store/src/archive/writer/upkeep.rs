@@ -26,16 +26,15 @@ const RELIST: Duration = Duration::from_secs(10 * 60);
 /// How often all files are listed.
 const SWEEP: Duration = Duration::from_secs(60 * 60);
 
-/// How long a leader leaves its record missing. Its volume may only be unmounted, and then another member takes over.
-const MISSING_WAIT: Duration = Duration::from_secs(10);
-
 impl Writer {
-    pub(in crate::archive) fn lacks_record(&self) -> bool {
-        self.has_other_voters && self.missed.is_some_and(|at| at.elapsed() < MISSING_WAIT)
-    }
-
     /// Reads the published record if that is due. Returns `false` if another process has replaced it.
-    pub(super) async fn guard(&mut self, member: &Member, ledger: &mut Ledger, is_last: bool) -> io::Result<bool> {
+    pub(super) async fn guard(
+        &mut self,
+        member: &Member,
+        ledger: &mut Ledger,
+        votes: &Votes,
+        is_last: bool,
+    ) -> io::Result<bool> {
         let every = Some(member.interval).filter(|it| !it.is_zero()).map_or(CHECK_MAX, |it| it.min(CHECK_MAX));
         let is_recent = self.guarded.is_some_and(|at| at.elapsed() < every) && !self.was_paused(member);
         if !self.is_replicated || (is_recent && !is_last) {
@@ -46,11 +45,8 @@ impl Writer {
         match member.quickly(move |destination| Published::fetch_intact(destination, &name)).await? {
             None if self.uploads[0].is_none() || planted::is(NamedBug::ArchiveTrustsItself) => {}
             None => {
-                self.missed.get_or_insert(began);
-                if self.lacks_record() {
-                    member.report_losses(vec![format!("the record of {} is missing", self.timeline.name)], false);
-                    return Err(io::Error::other("waiting for a member that still has the timeline's record"));
-                }
+                votes.require_record_nowhere()?;
+                self.was_missing = true;
                 tracing::warn!(target: "archive", timeline = self.timeline.name, "the timeline's record is missing or damaged; listing its files");
                 self.relist(member, ledger).await?;
                 (self.published, self.swept) = (None, None);
@@ -67,9 +63,9 @@ impl Writer {
             }
             Some(published) if self.uploads.contains(&Some(published.upload)) => {
                 // The files that were missing with it may be back too.
-                if self.missed.is_some() {
+                if self.was_missing {
                     self.relist(member, ledger).await?;
-                    (self.missed, self.swept) = (None, None);
+                    (self.was_missing, self.swept) = (false, None);
                 }
             }
             Some(_) => return Ok(false),
@@ -84,13 +80,14 @@ impl Writer {
         &mut self,
         member: &Member,
         ledger: &mut Ledger,
+        votes: &Votes,
         is_released: bool,
     ) -> io::Result<bool> {
         if !self.is_replicated || (self.state(ledger) == self.published && !is_released) {
             return Ok(true);
         }
         self.guarded = None;
-        if !self.guard(member, ledger, is_released).await? {
+        if !self.guard(member, ledger, votes, is_released).await? {
             return Ok(false);
         }
         self.put_record(member, ledger, is_released, None).await.map(|()| true)
@@ -162,7 +159,7 @@ impl Writer {
             self.report(member, ledger);
             member.health.update(|it| it.listed_check = check);
         }
-        if self.is_replicated { self.expire(member, ledger, integrity).await } else { Ok(()) }
+        if self.is_replicated { self.expire(member, ledger, integrity, votes).await } else { Ok(()) }
     }
 
     async fn relist(&mut self, member: &Member, ledger: &mut Ledger) -> io::Result<()> {
@@ -190,7 +187,13 @@ impl Writer {
         ledger.store(&*member.host, record).await
     }
 
-    async fn expire(&mut self, member: &Member, ledger: &mut Ledger, integrity: &mut Integrity) -> io::Result<()> {
+    async fn expire(
+        &mut self,
+        member: &Member,
+        ledger: &mut Ledger,
+        integrity: &mut Integrity,
+        votes: &Votes,
+    ) -> io::Result<()> {
         if let Some(sweep) = &mut self.sweep {
             let Some(result) = sweep.now_or_never() else { return Ok(()) };
             self.sweep = None;
@@ -217,7 +220,7 @@ impl Writer {
                 ledger.store(&*member.host, record).await?;
                 self.timeline.backups.retain(|it| it.end >= index);
                 // A full destination rejects it. It is then published after the deletion.
-                if let Ok(false) = self.publish(member, ledger, false).await {
+                if let Ok(false) = self.publish(member, ledger, votes, false).await {
                     return Ok(());
                 }
                 self.swept = None;

@@ -159,9 +159,22 @@ async fn a_leader_that_has_lost_the_destination_hands_over_and_an_outage_for_all
 
     // An unmounted volume leaves an empty directory, which takes writes.
     shell(&nodes[2], &mount).await;
-    run(&nodes[2], &format!("doctor --endpoints={}", url(nodes[2].client_port)), 1, "this member cannot use").await;
+    let problems = async || nodes[2].metrics().await.sum("fairlead_archive_problems");
+    assert!(eventually(async || problems().await == 0.0).await);
+    // The leader asks the voters what they reach every two seconds.
+    tokio::time::sleep(Duration::from_secs(3)).await;
     shell(&nodes[1], "mkdir bare; ln -sfn bare archive").await;
+    assert!(nodes[1].logs(&["another member has it"]).await, "{}", nodes[1].log());
+    // Nor does a member fill it that is elected without the volume.
+    shell(&nodes[0], "rm archive; mkdir archive").await;
     archived(&nodes[2], put(&nodes[2], "unmounted").await).await;
+    let unmounted = nodes[0].client().status().await.unwrap().header.unwrap().member_id;
+    nodes[2].client().move_leader(unmounted).await.unwrap();
+    assert!(nodes[0].logs(&["another member has it"]).await, "{}", nodes[0].log());
+    archived(&nodes[2], put(&nodes[2], "elected").await).await;
+    for node in &nodes[..2] {
+        assert_eq!(shell(node, "find archive/ -name record.json -o -name '*.db'").await, "");
+    }
 }
 
 #[tokio::test]
