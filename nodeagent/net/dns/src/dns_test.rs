@@ -5,6 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use fairlead_api::gvk::GroupResource;
+use fairlead_api::status::Status;
 use fairlead_client::cache::Key;
 use fairlead_client::controller::Context;
 use fairlead_client::fake;
@@ -263,7 +265,6 @@ async fn nothing_is_denied_before_sync_and_records_survive_an_outage() {
     dns.service("web", "{clusterIP: 10.0.0.5}");
     assert_eq!(dns.ask(web).await, (RCODE::ServerFailure, 0));
     assert_eq!(dns.ask("9.0.0.10.in-addr.arpa").await, (RCODE::ServerFailure, 0));
-    assert_eq!(dns.ask("www.test").await, (RCODE::NoError, 1));
     dns.api.set_reachable(true);
     dns.until(web, (RCODE::NoError, 1)).await;
 
@@ -437,6 +438,28 @@ async fn bad_settings_are_reported() {
         .unwrap();
     assert_eq!(format!("{:?}", crate::upstreams(file.path()).unwrap()), "[192.0.2.1:53, [fd00::1]:53]");
     assert!(matches!(crate::upstreams(&file.path().join("none")), Err(Error::ResolvConf(..))));
+}
+
+#[tokio::test]
+async fn nothing_is_forwarded_until_the_config_map_is_read_or_denied() {
+    let ((usual, asked), (stub, _)) = (upstream().await, upstream().await);
+    let start_unread = async || {
+        let dns = start(&[usual], Duration::from_millis(300));
+        dns.api.refuse(Some(("configmaps", Status::internal("the store is away"))));
+        let entry = format!("corp.test {{\nforward . {stub}\n}}");
+        let map = ConfigMap::named("kube-system", crate::CONFIG_MAP).with_data([("a.server", entry.as_str())]);
+        dns.api.put(map.into_object());
+        dns.until("none.shop.svc.cluster.local", (RCODE::NameError, 0)).await;
+        assert_eq!(dns.ask("www.corp.test").await, (RCODE::ServerFailure, 0));
+        dns
+    };
+    let dns = start_unread().await;
+    dns.api.refuse(None);
+    dns.until("www.corp.test", (RCODE::NoError, 1)).await;
+    let dns = start_unread().await;
+    assert_eq!(*asked.lock().unwrap(), [""; 0]);
+    dns.api.refuse(Some(("configmaps", Status::forbidden(&GroupResource::of("", "configmaps"), "", "no role"))));
+    dns.until("other.test", (RCODE::NoError, 1)).await;
 }
 
 #[tokio::test]

@@ -25,6 +25,7 @@ pub fn message(bytes: &[u8]) {
     Question::new("a.k", wire::A).is_answered_by(0, bytes);
     if let Some(query) = Query::parse(bytes, Transport::Udp) {
         let resolver = Resolver::new(zone, Forwarder::new(Vec::new(), Duration::ZERO));
+        resolver.set_stubs(std::iter::empty());
         assert!(resolver.respond(&query, &mut Memo::default(), &mut out));
         assert!(out.len() <= query.limit && out[..2] == bytes[..2]);
     }

@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use tokio::sync::SetOnce;
+
 use crate::forward::Forwarder;
 use crate::wire::{Code, Query, Question, Response, Transport};
 use crate::zone::{Lookup, Zone, ancestors};
@@ -16,6 +18,8 @@ pub(crate) struct Resolver {
     pub(crate) forwarder: Arc<Forwarder>,
     /// By domain. The root is the empty string.
     stubs: RwLock<HashMap<String, Arc<Forwarder>>>,
+    /// Nothing is forwarded before, because any name may belong to a stub domain.
+    has_stubs: SetOnce<()>,
 }
 
 /// One listener's encoded cluster responses, valid until the zone changes.
@@ -28,7 +32,12 @@ pub(crate) struct Memo {
 
 impl Resolver {
     pub(crate) fn new(zone: Zone, forwarder: Forwarder) -> Resolver {
-        Resolver { zone: RwLock::new(zone), forwarder: Arc::new(forwarder), stubs: RwLock::default() }
+        Resolver {
+            zone: RwLock::new(zone),
+            forwarder: Arc::new(forwarder),
+            stubs: RwLock::default(),
+            has_stubs: SetOnce::new(),
+        }
     }
 
     pub(crate) fn set_stubs(&self, stubs: impl Iterator<Item = (String, Vec<SocketAddr>)>) {
@@ -39,6 +48,7 @@ impl Resolver {
             }
         });
         *self.stubs.write().unwrap_or_else(PoisonError::into_inner) = stubs.collect();
+        self.has_stubs.set(()).ok();
     }
 
     /// That of the longest stub domain of a name, or else the node's.
@@ -87,6 +97,7 @@ impl Resolver {
                 None => query.reject(Code::ServerFailure, out),
             },
             Lookup::Failed => query.reject(Code::ServerFailure, out),
+            Lookup::Outside if !self.has_stubs.initialized() => return false,
             Lookup::Outside if !self.forwarder_of(&name).has_upstreams() => query.reject(Code::Refused, out),
             Lookup::Outside => match self.forwarder_of(&name).cached(question) {
                 Some((response, age)) => query.respond(&response, age, out),
@@ -108,12 +119,14 @@ impl Resolver {
     }
 
     async fn try_forward(&self, query: &Query<'_>, out: &mut Vec<u8>) -> Option<()> {
+        tokio::time::timeout(self.forwarder.timeout, self.has_stubs.wait()).await.ok()?;
         let mut question = Question::default();
         query.copy_question(&mut question);
         let (name, kind) = (question.name(), question.kind());
         let lookup = self.zone().lookup(&name, kind, query.limit);
         match lookup {
             Lookup::Failed => return None,
+            Lookup::Outside if !self.forwarder_of(&name).has_upstreams() => query.reject(Code::Refused, out),
             Lookup::Outside => {
                 let (response, age) = self.forwarder_of(&name).resolve(&question).await?;
                 query.respond(&response, age, out);

@@ -262,6 +262,7 @@ mod tests {
     async fn upstreams_follow_the_resolv_conf() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let resolver = Arc::new(Resolver::new(Zone::new("test", []), Forwarder::new(Vec::new(), Duration::ZERO)));
+        resolver.set_stubs(std::iter::empty());
         fairlead_task::spawn(follow_upstreams(file.path().into(), vec![([192, 0, 2, 9], 53).into()], resolver.clone()));
         for (text, last) in [("nameserver 192.0.2.1", 1), ("", 1), ("nameserver 192.0.2.9\nnameserver 192.0.2.2", 2)] {
             std::fs::write(&file, text).unwrap();
