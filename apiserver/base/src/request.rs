@@ -176,13 +176,15 @@ impl Info {
             return Attributes { user, verb: self.verb.clone(), target: Target::Path(self.path.clone()) };
         }
         let selects = matches!(self.verb.as_ref(), "list" | "watch" | "deletecollection");
+        // The retained logs of `*` are those of every pod, which a role that lists names does not grant.
+        let is_every_pod = self.subresource == "log" && self.name == "*";
         let target = ResourceTarget {
             group: self.group.clone().into(),
             version: self.version.clone().into(),
             resource: self.resource.clone().into(),
             subresource: self.subresource.clone().into(),
             namespace: self.namespace.clone(),
-            name: self.name.clone(),
+            name: if is_every_pod { String::new() } else { self.name.clone() },
             fields: if selects { self.fields() } else { None },
             labels: if selects { self.labels() } else { None },
         };
@@ -254,6 +256,15 @@ mod tests {
         }
         for url in ["/api/v1/pods/%", "/api/v1/pods/%7", "/api/v1/pods/%+7", "/api/v1/pods/%zz", "/%é"] {
             assert_eq!(Info::read(&Method::GET, url, ""), Err(BadUrl::Escape(url.to_owned())));
+        }
+    }
+
+    #[test]
+    fn the_logs_of_every_pod_are_authorized_without_a_name() {
+        for (path, name) in [("*/log", ""), ("%2A/log", ""), ("web/log", "web"), ("*", "*")] {
+            let info = Info::read(&Method::GET, &format!("/api/v1/namespaces/a/pods/{path}"), "retained=true").unwrap();
+            let Target::Resource(target) = info.attributes(Arc::default()).target else { panic!("{path}") };
+            assert_eq!(target.name, name, "{path}");
         }
     }
 

@@ -1,6 +1,7 @@
 //! `pods/NAME/log?retained=true`: the logs that node agents keep, also of pods that no longer exist.
 //!
-//! The request is authorized as any other for `pods/log`. The name `*` stands for all pods of the namespace. With `node=NAME` the
+//! The request is authorized as any other for `pods/log`. The name `*` stands for all pods of the namespace, and is authorized without a name.
+//! With `node=NAME` the
 //! response is that node's; without, it lists the nodes. The client merges. A node takes the namespace and the pod from the path
 //! alone, so no parameter can widen what was authorized. It is also told when the namespace was created, and leaves out the
 //! logs of an earlier one of that name.
