@@ -33,7 +33,7 @@ pub const PERMIT_EXPIRED: &str = "PermitExpired";
 /// The TTL with which the ingress proxy connects. No packet that a node has forwarded leaves it with this TTL (RFC 5082), so
 /// NetworkPolicy can tell the proxy of another node from the clients that it masquerades.
 pub const INGRESS_TTL: u8 = 255;
-/// The mark of the ingress proxy's listening sockets, by which NetworkPolicy recognizes connections to it on any port.
+/// The mark of the ingress proxy's sockets, by which NetworkPolicy recognizes its connections on its own node.
 pub const INGRESS_MARK: u32 = 0x51;
 
 /// The time in [`RUN_UNTIL`]. One that cannot be read has passed.

@@ -198,9 +198,9 @@ pub(super) fn closed_to_others(cx: &Context, service: &Service, port: &ServicePo
     unadmitted(cx, service, port, "a proxy outside the namespace", &counts, ADD_CLIENTS)
 }
 
-/// Like [`closed_to_others`], for the built-in ingress. A node always reaches its own pods, so only the other nodes fail.
+/// Like [`closed_to_others`], for the built-in ingress.
 pub(super) fn closed_to_built_in(cx: &Context, service: &Service, port: &ServicePort) -> Option<Report> {
-    let nodes = Some(cx.all::<Node>("").unwrap_or_default()).filter(|nodes| nodes.len() != 1)?;
+    let nodes = cx.all::<Node>("").unwrap_or_default();
     let mut proxy = Pod::named("kube-system", "ingress");
     proxy.meta_mut().set_labels(PROXY_LABELS);
     let admits = |peer: &NetworkPolicyPeer| match peer.ip_block() {
@@ -212,9 +212,9 @@ pub(super) fn closed_to_built_in(cx: &Context, service: &Service, port: &Service
     };
     let advice = "add a rule for this port with the peer {namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: \
                   kube-system}}, podSelector: {matchLabels: {app.kubernetes.io/name: traefik}}}";
-    let report = unadmitted(cx, service, port, "the built-in ingress of other nodes", &admits, advice)?;
+    let report = unadmitted(cx, service, port, "the built-in ingress", &admits, advice)?;
     Some(report.evidence([
-        "a node that runs none of these pods responds with 502".to_owned(),
+        "the ingress responds with 502".to_owned(),
         "selectors see the ingress as Traefik in kube-system".to_owned(),
         "an ipBlock must cover the first address of each pod CIDR, or without a tunnel the nodes' addresses".to_owned(),
     ]))

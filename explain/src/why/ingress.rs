@@ -189,7 +189,7 @@ fn reported(cx: &Context, ingress: &Ingress, event: &Event) -> Option<Report> {
     let secret = between(message, &format!("Secret {namespace}/"), " ");
     let is_current = match (event.reason(), secret) {
         // The other rules have read these from the present state.
-        ("UnknownClass", _) => return None,
+        ("UnknownClass" | "SilentEndpoint", _) => return None,
         ("InvalidBackend" | "InvalidCertificate" | "UnsupportedProtection", _)
             if message.contains("does not exist") =>
         {

@@ -11,7 +11,7 @@ fn a_policy_that_leaves_out_the_built_in_ingress_is_named() {
         (format!("{system}, podSelector: {{matchLabels: {{app.kubernetes.io/name: traefik}}}}"), 2, true),
         ("namespaceSelector: {}".to_owned(), 2, true),
         ("ipBlock: {cidr: 10.42.0.0/16}".to_owned(), 2, true),
-        ("podSelector: {}".to_owned(), 1, true),
+        ("podSelector: {}".to_owned(), 1, false),
         ("podSelector: {}".to_owned(), 2, false),
         ("ipBlock: {cidr: 192.0.2.0/24}".to_owned(), 2, false),
         ("namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: ingress-nginx}}".to_owned(), 2, false),
@@ -35,7 +35,7 @@ fn a_policy_that_leaves_out_the_built_in_ingress_is_named() {
         objects.extend((0..nodes).map(node));
         let (report, _) = explain(&objects, &[]);
         let is_named = report.verdict == Verdict::Suspect
-            && report.to_string().contains("networkpolicy/guard admits the built-in ingress of other nodes");
+            && report.to_string().contains("networkpolicy/guard admits the built-in ingress");
         assert!(if is_admitted { !report.verdict.is_lead() } else { is_named }, "{peer}: {report}");
     }
 }

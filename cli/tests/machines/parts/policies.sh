@@ -35,11 +35,11 @@ apply <<<"{apiVersion: v1, kind: Pod, metadata: {name: client, labels: {app: cli
 # The ingress gets no request yet, since it would keep its connections open.
 eventually curl -fsS -m 2 http://10.0.0.1:30002
 
-step 'a policy that leaves out the ingress closes the other nodes, and why names it'
+step 'a policy that leaves out the ingress closes every node, and an event and why say so'
 policy in 'podSelector: {}, ingress: [{from: [{podSelector: {}}]}]'
 eventually times_out curl -s -m 1 http://10.0.0.1:30002
-eventually responds two 502 1 3
-responds two 200 2
+eventually responds two 502 1 2 3
+eventually prints 1 'kubectl get events --field-selector reason=SilentEndpoint -o jsonpath={.items[0].involvedObject.name}' two
 on 1 'fairlead why ingress/two || true' | grep -F 'networkpolicy/in admits the built-in ingress' >/dev/null
 
 step "a policy for Traefik admits every node's ingress, and no client of a node port"

@@ -5,6 +5,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, Weak};
+use std::time::{Duration, Instant};
 
 use fairlead_client::cache::Key;
 use fairlead_client::typed::Lister;
@@ -13,12 +14,15 @@ use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Service, ServicePort};
 use fairlead_typed::discovery_v1::EndpointSlice;
 use sha2::{Digest as _, Sha256};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::annotations;
 
 /// Where other controllers read the protocol of a Service.
 const SCHEME_ANNOTATIONS: [&str; 2] = ["traefik.ingress.kubernetes.io/service.serversscheme", "konghq.com/protocol"];
+
+/// For how long a connection that has timed out counts as a problem. It bounds the events.
+const SILENT_FOR: Duration = Duration::from_secs(10 * 60);
 
 /// How a route names a Service's port.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,17 +80,44 @@ pub(crate) struct Backend {
     endpoints: RwLock<Endpoints>,
     turn: AtomicUsize,
     suspicion: watch::Sender<Suspicion>,
+    /// When a connection timed out, and whom to tell of that.
+    timed_out: Mutex<Option<Instant>>,
+    changed: Arc<Notify>,
 }
 
 impl Backend {
     /// A server outside the cluster.
     pub(crate) fn fixed(addresses: Vec<SocketAddr>) -> Backend {
-        Backend::new(PortName::Number(0), (Endpoints { addresses, ..Endpoints::default() }, Suspicion::default()))
+        let endpoints = Endpoints { addresses, ..Endpoints::default() };
+        Backend::new(PortName::Number(0), (endpoints, Suspicion::default()), Arc::default())
     }
 
-    fn new(port: PortName, (endpoints, suspicion): (Endpoints, Suspicion)) -> Backend {
+    fn new(port: PortName, (endpoints, suspicion): (Endpoints, Suspicion), changed: Arc<Notify>) -> Backend {
         let suspicion = watch::Sender::new(suspicion);
-        Backend { port, endpoints: RwLock::new(endpoints), turn: AtomicUsize::new(0), suspicion }
+        Backend {
+            port,
+            endpoints: RwLock::new(endpoints),
+            turn: AtomicUsize::new(0),
+            suspicion,
+            timed_out: Mutex::default(),
+            changed,
+        }
+    }
+
+    /// Notes that an endpoint has not responded to a connection.
+    pub(crate) fn note_timeout(&self) {
+        if self.silence().is_none() {
+            *self.timed_out.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+            self.changed.notify_one();
+        }
+    }
+
+    /// The message for an event, if a connection has timed out lately.
+    pub(crate) fn silence(&self) -> Option<String> {
+        let timed_out = *self.timed_out.lock().unwrap_or_else(PoisonError::into_inner);
+        timed_out.filter(|at| at.elapsed() < SILENT_FOR).map(|_| {
+            format!("an endpoint of port {} ignores connections; a NetworkPolicy may not admit the ingress", self.port)
+        })
     }
 
     fn set_endpoints(&self, (new, suspicion): (Endpoints, Suspicion)) {
@@ -173,6 +204,7 @@ pub(crate) struct Backends {
     slices: Lister<EndpointSlice>,
     used: Mutex<HashMap<Key, Vec<Weak<Backend>>>>,
     unreachable: Mutex<Arc<Unreachable>>,
+    changed: Arc<Notify>,
 }
 
 fn find_port<'s>(service: &'s Service, wanted: &PortName) -> Option<&'s ServicePort> {
@@ -189,8 +221,8 @@ fn expects_tls(service: &Service, port: &ServicePort) -> bool {
 }
 
 impl Backends {
-    pub(crate) fn new(services: Lister<Service>, slices: Lister<EndpointSlice>) -> Backends {
-        Backends { services, slices, used: Mutex::default(), unreachable: Mutex::default() }
+    pub(crate) fn new(services: Lister<Service>, slices: Lister<EndpointSlice>, changed: Arc<Notify>) -> Backends {
+        Backends { services, slices, used: Mutex::default(), unreachable: Mutex::default(), changed }
     }
 
     fn unreachable(&self) -> MutexGuard<'_, Arc<Unreachable>> {
@@ -226,7 +258,7 @@ impl Backends {
         annotations::check(&service).map_err(|problem| format!("Service {key}: {problem}"))?;
         Ok(known.iter().filter_map(Weak::upgrade).find(|backend| backend.port == port).unwrap_or_else(|| {
             let endpoints = self.endpoints(key, &port).unwrap_or_default();
-            let backend = Arc::new(Backend::new(port, endpoints));
+            let backend = Arc::new(Backend::new(port, endpoints, Arc::clone(&self.changed)));
             known.push(Arc::downgrade(&backend));
             backend
         }))

@@ -59,7 +59,11 @@ pub async fn run_avoiding(
         return Err(Error::Ports(config.http_port, config.https_port));
     }
     let changed = Arc::new(Notify::new());
-    let backends = Backends::new(context.informer::<Service>().lister(), context.informer::<EndpointSlice>().lister());
+    let backends = Backends::new(
+        context.informer::<Service>().lister(),
+        context.informer::<EndpointSlice>().lister(),
+        changed.clone(),
+    );
     let gateways = OnceLock::new();
     let mut control = Control {
         config: &config,

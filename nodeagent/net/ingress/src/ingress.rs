@@ -1,6 +1,6 @@
 //! Compiles Ingresses into routing tables, and computes their status.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use fairlead_client::cache::Key;
@@ -24,6 +24,8 @@ use crate::table::{Action, Ingresses, Matcher, Rule, Site, Table, Target};
 const ACME_CHALLENGES: &str = "/.well-known/acme-challenge/";
 /// The class that k3s comes with.
 const K3S_CLASS: &str = "traefik";
+/// Its rules without a host, and its default backends, also get the requests for other namespaces' hosts.
+const SYSTEM: &str = "kube-system";
 
 pub(crate) fn class_of(ingress: &Ingress) -> Option<&str> {
     ingress.annotation("kubernetes.io/ingress.class").or(ingress.spec().ingress_class_name())
@@ -203,6 +205,20 @@ fn site(compiler: &mut Compiler<'_>, host: &str, owners: &[&Annotated<'_>], tls_
     site
 }
 
+/// The rules without a host of `ingresses`, which are sorted by age, and the first of their default backends.
+fn hostless(compiler: &mut Compiler<'_>, ingresses: &[&Annotated<'_>], tls_hosts: &HashSet<&str>) -> Site {
+    let has_rule = |each: &&Annotated<'_>| hosts_of(each.ingress).any(str::is_empty);
+    let (mut defaults, mut last_resorts) = (Vec::new(), Vec::new());
+    for each in ingresses.iter().filter(|each| each.ingress.spec().default_backend().is_some()) {
+        let spec = each.ingress.spec();
+        let has_tls = if has_rule(each) { each.has_tls("", tls_hosts) } else { !spec.tls().is_empty() };
+        let rules = if has_rule(each) || spec.rules().is_empty() { &mut defaults } else { &mut last_resorts };
+        rules.push(each.default_rule(compiler, has_tls));
+    }
+    let owners = Vec::from_iter(ingresses.iter().copied().filter(has_rule));
+    Site { fallback: defaults.into_iter().chain(last_resorts).next(), ..site(compiler, "", &owners, tls_hosts) }
+}
+
 /// The further names of a host, from the oldest Ingress that has any.
 fn aliases<'a>(compiler: &mut Compiler<'_>, owners: &[&'a Annotated<'_>]) -> &'a [String] {
     let Some(owner) = owners.iter().find(|it| !it.settings.aliases.is_empty()) else { return &[] };
@@ -232,7 +248,7 @@ fn add_certificates(compiler: &mut Compiler<'_>, ingress: &Ingress, all: &mut In
 
 /// Adds our Ingresses, oldest first, to the plan.
 pub(crate) fn compile(compiler: &mut Compiler<'_>, ours: &[Cached<Ingress>]) {
-    let (mut all, mut last_resorts) = (Ingresses::default(), Vec::new());
+    let mut all = Ingresses::default();
     let mut ordered: Vec<_> = ours.iter().map(|ingress| Annotated::read(compiler, ingress)).collect();
     // A canary relies on the protections of the Ingress that it belongs to, so it must not be served by itself.
     let is_true = |value| matches!(value, "1" | "t" | "T" | "true" | "True" | "TRUE");
@@ -241,24 +257,29 @@ pub(crate) fn compile(compiler: &mut Compiler<'_>, ours: &[Cached<Ingress>]) {
     let mut hosts = BTreeMap::<_, Vec<_>>::new();
     for each @ &Annotated { ingress, .. } in &ordered {
         let spec = ingress.spec();
-        for host in hosts_of(ingress).collect::<HashSet<_>>() {
+        for host in hosts_of(ingress).filter(|host| !host.is_empty()).collect::<HashSet<_>>() {
             hosts.entry(host).or_default().push(each);
             let rule = spec.default_backend().map(|_| each.default_rule(compiler, each.has_tls(host, &tls_hosts)));
             all.default_backends.entry(host).extend(rule);
         }
-        let rules = if spec.rules().is_empty() { all.default_backends.entry("") } else { &mut last_resorts };
-        rules.extend(spec.default_backend().map(|_| each.default_rule(compiler, !spec.tls().is_empty())));
         add_certificates(compiler, ingress, &mut all);
         compiler.plan.users.extend(ports(compiler.config, ingress).map(|port| (port, (&**ingress).into())));
     }
-    all.default_backends.entry("").extend(last_resorts);
+    let is_general =
+        |it: &&Annotated<'_>| it.ingress.spec().default_backend().is_some() || hosts_of(it.ingress).any(str::is_empty);
+    let general = Vec::from_iter(ordered.iter().filter(is_general));
+    all.hostless = hostless(compiler, &general, &tls_hosts);
+    let mut by_namespaces = BTreeMap::new();
     let mut taken: HashSet<_> = hosts.keys().copied().collect();
     for (host, owners) in &hosts {
         let mut site = site(compiler, host, owners, &tls_hosts);
-        if host.is_empty() {
-            site.fallback = all.default_backends.entry("").first().cloned();
-        }
-        for alias in aliases(compiler, owners).iter().filter(|alias| !host.is_empty() && taken.insert(alias)) {
+        let namespaces = BTreeSet::from_iter(owners.iter().map(|it| it.ingress.namespace()).chain([SYSTEM]));
+        let own = by_namespaces.entry(namespaces).or_insert_with_key(|namespaces| {
+            let own = Vec::from_iter(general.iter().copied().filter(|it| namespaces.contains(it.ingress.namespace())));
+            Arc::new(hostless(compiler, &own, &tls_hosts))
+        });
+        site.hostless = Some(Arc::clone(own));
+        for alias in aliases(compiler, owners).iter().filter(|alias| taken.insert(alias)) {
             *all.sites.entry(alias) = site.clone();
             *all.default_backends.entry(alias) = all.default_backends.entry(host).clone();
             let certificates = all.certificates.entry(host).clone();
@@ -288,7 +309,12 @@ fn resolve(
             "" => PortName::Number(service.port().number()),
             name => PortName::Name(name.into()),
         };
-        compiler.backends.get(&Key::new(ingress.namespace(), service.name()), port, has_tls)
+        let key = Key::new(ingress.namespace(), service.name());
+        let backend = compiler.backends.get(&key, port, has_tls)?;
+        if let Some(silence) = backend.silence() {
+            compiler.plan.warn(ingress, "SilentEndpoint", format!("Service {key}: {silence}"));
+        }
+        Ok(backend)
     });
     backend.map_err(|problem| compiler.plan.warn(ingress, "InvalidBackend", problem)).ok()
 }

@@ -117,6 +117,30 @@ async fn hosts_and_path_types_select_the_backend() {
 }
 
 #[tokio::test]
+async fn a_host_s_requests_reach_no_rule_without_a_host_of_another_namespace() {
+    let cluster = Cluster::new();
+    let _backends = futures::future::join_all(["a", "b"].map(|name| cluster.service(name))).await;
+    // The Services of the other namespaces do not exist, so their rules respond with 503.
+    cluster.ingress("other/all", &format!("defaultBackend: {}, {}", backend("a"), rules(&[" Prefix /login a"])));
+    cluster.ingress("kube-system/health", &rules(&[" Prefix /health a"]));
+    cluster.ingress("paths", &rules(&["x.test Prefix /api a", "*.wild.test Prefix /api a", " Prefix /own b"]));
+    let mut client = cluster.start("n", |_| ()).http().await;
+    for (request, source) in [
+        ("x.test/login", "404"),
+        ("x.test/", "404"),
+        ("a.wild.test/login", "404"),
+        ("x.test/own", "b"),
+        ("x.test/health", "503"),
+        ("unclaimed.test/login", "503"),
+        ("unclaimed.test/", "503"),
+    ] {
+        assert_eq!(client.source(request).await, source, "{request}");
+    }
+    cluster.ingress("default", &format!("defaultBackend: {}", backend("b")));
+    client.until("x.test/login", "b").await;
+}
+
+#[tokio::test]
 async fn only_our_classes_are_served() {
     let cluster = Cluster::new();
     let _backend = cluster.service("a").await;

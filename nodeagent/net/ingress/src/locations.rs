@@ -207,5 +207,5 @@ pub(crate) fn arrange(plan: &mut Plan, all: &[Location<'_>]) -> Site {
     };
     let needs_guards = !host.protected_paths.is_empty() && all.iter().any(|it| it.dialect == Dialect::Nginx);
     let guards = if needs_guards { ordered(plan, &all, &host, true) } else { Vec::new() };
-    Site { rules: ordered(plan, &kept, &host, false), guards, fallback: None }
+    Site { rules: ordered(plan, &kept, &host, false), guards, ..Site::default() }
 }

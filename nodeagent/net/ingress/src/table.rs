@@ -205,6 +205,8 @@ pub(crate) struct Site {
     pub(crate) guards: Vec<Rule>,
     /// Gets the remaining requests, in place of the Ingresses for wider hosts.
     pub(crate) fallback: Option<Rule>,
+    /// The part of [`Ingresses::hostless`] that may get this host's requests.
+    pub(crate) hostless: Option<Arc<Site>>,
 }
 
 impl Site {
@@ -221,6 +223,8 @@ impl Site {
 #[derive(Debug, Default)]
 pub(crate) struct Ingresses {
     pub(crate) sites: Hosts<Site>,
+    /// The rules without a host, and as their fallback the default backend of last resort.
+    pub(crate) hostless: Site,
     pub(crate) default_backends: Hosts<Vec<Rule>>,
     pub(crate) certificates: Hosts<Vec<Arc<Identity>>>,
 }
@@ -321,9 +325,11 @@ impl Table {
                 return Ok(rule);
             }
         }
-        let defaults = self.ingresses.default_backends.all(host, Wildcard::OneLabel);
-        let rule = fallback.or_else(|| self.ingresses.sites.any.as_ref()?.find(path, request));
-        rule.or_else(|| first_match(defaults, path, request)).ok_or(StatusCode::NOT_FOUND)
+        let own = self.ingresses.sites.named(host, Wildcard::OneLabel).find_map(|site| site.hostless.as_deref());
+        let hostless = own.unwrap_or(&self.ingresses.hostless);
+        let defaults = self.ingresses.default_backends.named(host, Wildcard::OneLabel);
+        let rule = fallback.or_else(|| hostless.find(path, request)).or_else(|| first_match(defaults, path, request));
+        rule.or(hostless.fallback.as_ref()).ok_or(StatusCode::NOT_FOUND)
     }
 
     /// The certificates that are configured for a server name, by precedence.

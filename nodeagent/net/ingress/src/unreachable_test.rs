@@ -114,3 +114,12 @@ async fn a_request_leaves_a_removed_endpoint_only_if_that_is_silent() {
     };
     assert_eq!(tokio::join!(run(true), run(false)), ("other".to_owned(), "first".to_owned()));
 }
+
+#[tokio::test]
+async fn an_endpoint_that_ignores_connections_gives_the_ingress_an_event() {
+    let scene = Scene::new();
+    // With its queue full, the kernel ignores further connections.
+    let _queued = TcpStream::connect(scene.listener.local_addr().unwrap()).await.unwrap();
+    assert_eq!(scene.request("shop/").await.await.unwrap(), "502");
+    scene.cluster.event("SilentEndpoint: Service shop/web: an endpoint of port 80 ignores connections").await;
+}

@@ -1,11 +1,8 @@
 //! From policies, pods and namespaces to the whole table. No I/O.
 //!
-//! A forwarded packet that starts a connection passes the chain `check-egress` and then `check-ingress`. Each has a verdict map
-//! from a pod's address to `return`, or to a chain that returns for what the pod's policies allow and drops the rest. Pods with
-//! the same policies share that chain. The peers of a rule are a set, so a change of a peer is a change of one element.
-//!
-//! A connection to the node's own ingress proxy is not forwarded, and only the proxy's socket tells it from a connection to any
-//! other port of the node. So `check-to-proxy` applies the egress rules to the SYN-ACK, with addresses and ports swapped.
+//! Each [`Check`] has a verdict map from a pod's address to `return`, or to a chain that returns for what the pod's policies allow
+//! and drops the rest. Pods with the same policies share that chain. The peers of a rule are a set, so a change of a peer is a
+//! change of one element.
 //!
 //! A part of a policy that cannot be used allows nothing, and the policy still isolates its pods.
 
@@ -16,14 +13,16 @@ use std::net::IpAddr;
 use fairlead_client::cache::Key;
 use fairlead_client::typed::{Cached, Lister};
 use fairlead_nft::{Family, Item, Name, Protocol, Ruleset, Text, text};
+use fairlead_services::INGRESS_MARK;
 use fairlead_typed::core_v1::{Namespace, Node, Pod};
 use fairlead_typed::networking_v1::{IPBlock, NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort};
 use fairlead_typed::{IntOrString, Kind as _, List};
 use ipnet::IpNet;
 
+use crate::check::{Check, Direction};
 use crate::pods::{self, Holders, Leases};
 use crate::ranges::{self, Range};
-use crate::{Config, proxy};
+use crate::{Config, hooks, proxy};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Caches {
@@ -40,50 +39,6 @@ pub(crate) struct Compiled {
     pub(crate) isolated: BTreeMap<Key, BTreeSet<Key>>,
     /// What was left out of which policy.
     pub(crate) problems: BTreeSet<(Key, String)>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Direction {
-    Egress,
-    Ingress,
-    /// Egress to this node's ingress proxy, as its reply shows it.
-    ToProxy,
-}
-
-impl Direction {
-    const ALL: [Direction; 3] = [Direction::Egress, Direction::Ingress, Direction::ToProxy];
-
-    fn name(self) -> &'static str {
-        match self {
-            Direction::Egress => "egress",
-            Direction::Ingress => "ingress",
-            Direction::ToProxy => "to-proxy",
-        }
-    }
-
-    /// The header field with the port that was connected to.
-    fn port_field(self) -> &'static str {
-        if self == Direction::ToProxy { " sport " } else { " dport " }
-    }
-
-    /// The header fields with the local pod's address and with its peer's.
-    fn fields(self) -> (&'static str, &'static str) {
-        if self == Direction::Egress { (" saddr ", " daddr ") } else { (" daddr ", " saddr ") }
-    }
-
-    fn is_isolated_by(self, policy: &NetworkPolicy) -> bool {
-        let types = policy.spec().policy_types();
-        match self {
-            Direction::Egress | Direction::ToProxy => {
-                types.contains("Egress") || types.is_empty() && !policy.spec().egress().is_empty()
-            }
-            Direction::Ingress => types.contains("Ingress") || types.is_empty(),
-        }
-    }
-
-    fn pods_map(self, family: Family) -> Name {
-        Name::new(text!(self.name(), "-pods-", family))
-    }
 }
 
 /// One rule of a policy in one family. It allows what matches any of `peers` and any of the ports.
@@ -116,42 +71,44 @@ pub(crate) fn compile(config: &Config, proxy_ports: Option<[u16; 2]>, leases: &L
     let (mut compiled, mut policies) = (BTreeMap::new(), BTreeMap::new());
     for (address, pod) in pods::holders(node, leases, &caches.pods.on_node(node)) {
         let family = Family::of(address);
-        compiler.add(Item::element(&Name::new(text!("self-", family)), text!(address, " . ", address)));
-        for direction in Direction::ALL {
+        compiler.add(Item::element(&hooks::self_set(family), text!(address, " . ", address)));
+        for check in Check::all() {
             let Some(pod) = &pod else {
-                compiler.add(Item::mapping(&direction.pods_map(family), text!(address), text!("drop")));
+                compiler.add(Item::mapping(&check.pods_map(family), text!(address), text!("drop")));
                 continue;
             };
             let (mut lines, mut is_isolated) = (Vec::new(), false);
             let nearby =
                 policies.entry(pod.namespace().to_owned()).or_insert_with(|| caches.policies.within(pod.namespace()));
             let selects = |policy: &&Cached<NetworkPolicy>| policy.spec().pod_selector().matches(pod.meta().labels());
-            for policy in nearby.iter().filter(selects).filter(|policy| direction.is_isolated_by(policy)) {
+            for policy in nearby.iter().filter(selects).filter(|policy| check.direction.is_isolated_by(policy)) {
                 is_isolated = true;
                 compiler.out.isolated.entry(Key::of(pod)).or_default().insert(Key::of(policy));
-                let rules = compiled.entry((Key::of(policy), direction, family));
-                for rule in rules.or_insert_with(|| compiler.rules(policy, direction, family)) {
-                    lines.extend(rule.lines(pod));
+                let rules = compiled.entry((Key::of(policy), check, family));
+                for rule in rules.or_insert_with(|| compiler.rules(policy, check, family)) {
+                    lines.extend(rule.lines(pod, check));
                 }
             }
             let mut verdict = text!("return");
             if is_isolated {
                 lines.push(text!("drop"));
-                let chain = Item::shared_chain(direction.name(), lines);
+                let chain = Item::shared_chain(check.name(), lines);
                 verdict = text!("goto ", chain.name());
                 compiler.add(chain);
             }
-            compiler.add(Item::mapping(&direction.pods_map(family), text!(address), verdict));
+            compiler.add(Item::mapping(&check.pods_map(family), text!(address), verdict));
         }
     }
-    compiler.base(config);
+    compiler.add_nodes();
+    let has_isolated_pods = !compiler.out.isolated.is_empty();
+    hooks::add(&mut compiler.out.ruleset, config, has_isolated_pods);
     compiler.out
 }
 
 impl Rule {
-    fn lines(&self, pod: &Pod) -> Vec<Text> {
+    fn lines(&self, pod: &Pod, check: Check) -> Vec<Text> {
         let own = self.own_ports.iter().flat_map(|(protocol, name)| {
-            pods::named_ports(pod, *protocol, name).map(move |port| text!(protocol, " dport ", port, " "))
+            pods::named_ports(pod, *protocol, name).map(move |port| text!(protocol, check.port_field(), port, " "))
         });
         let ports: Vec<Text> = self.ports.iter().cloned().chain(own).collect();
         let matches = self.peers.iter().flat_map(|peers| ports.iter().map(move |ports| text!(peers, ports)));
@@ -164,93 +121,56 @@ impl<'a> Compiler<'a> {
         self.out.ruleset.add(item);
     }
 
-    fn base(&mut self, config: &Config) {
-        let mut forward = vec![
-            text!("ct state established,related accept"),
-            // On a bridge, neighbor discovery between pods passes this hook.
-            text!("icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } ip6 hoplimit 255 accept"),
-        ];
-        for family in Family::ALL {
-            // A pod reaches itself through a Service.
-            let (set, ip) = (Name::new(text!("self-", family)), family.address_type());
-            self.add(Item::set(&set, text!("type ", ip, " . ", ip)));
-            forward.push(text!(family, " saddr . ", family, " daddr @", set, " accept"));
-        }
-        for direction in Direction::ALL {
-            let interface = if direction == Direction::Egress { "iifname " } else { "oifname " };
-            let (chain, mut rules) = (Name::new(text!("check-", direction.name())), Vec::new());
-            for family in Family::ALL {
-                let map = direction.pods_map(family);
-                self.add(Item::map(&map, text!("type ", family.address_type(), " : verdict")));
-                rules.push(text!(family, direction.fields().0, "vmap @", map));
-            }
-            if config.pod_interfaces.is_empty() && !self.out.isolated.is_empty() {
-                // On a plugin's bridge, pods also have link-local addresses, which no map knows.
-                rules.push(text!("ip6", direction.fields().0, "fe80::/10 meta l4proto != 58 drop"));
-            }
-            rules.extend(config.pod_interfaces.iter().map(|name| text!(interface, name, " drop")));
-            self.add(Item::chain(&chain, rules));
-            if direction == Direction::ToProxy {
-                let (hook, rule) =
-                    (text!("type filter hook output priority 0"), text!(proxy::accepting(), "jump ", chain));
-                self.add(Item::base_chain(&Name::new("filter-output"), hook, vec![rule]));
-            } else {
-                forward.push(text!("jump ", chain));
-            }
-        }
-        self.add(Item::base_chain(&Name::new("filter-forward"), text!("type filter hook forward priority 0"), forward));
-    }
-
     fn pods_of(&self, family: Family) -> impl Iterator<Item = (IpAddr, &'a Pod)> + use<'a> {
         let holders = self.holders.get_or_init(|| pods::holders(self.node, self.leases, &self.caches.pods.list()));
         let known = holders.iter().filter_map(|(address, pod)| Some((*address, &**pod.as_ref()?)));
         known.filter(move |(address, _)| Family::of(*address) == family)
     }
 
-    fn rules(&mut self, policy: &NetworkPolicy, direction: Direction, family: Family) -> Vec<Rule> {
-        let rules: Vec<_> = match direction {
-            Direction::Egress | Direction::ToProxy => {
-                policy.spec().egress().iter().map(|rule| (rule.to(), rule.ports())).collect()
-            }
-            Direction::Ingress => policy.spec().ingress().iter().map(|rule| (rule.from(), rule.ports())).collect(),
+    fn rules(&mut self, policy: &NetworkPolicy, check: Check, family: Family) -> Vec<Rule> {
+        let direction = check.direction;
+        let rules: Vec<_> = if direction.is_egress() {
+            policy.spec().egress().iter().map(|rule| (rule.to(), rule.ports())).collect()
+        } else {
+            policy.spec().ingress().iter().map(|rule| (rule.from(), rule.ports())).collect()
         };
         let compile = |(index, (peers, ports)): (usize, (List<'_, NetworkPolicyPeer>, _))| {
-            let set = Name::hashed(text!("peers-", family), &format!("{} {direction:?} {index}", Key::of(policy)));
-            let field = text!(family, direction.fields().1);
-            let sets = self.peers(policy, peers, family, &set, direction);
-            let matches = sets.into_iter().map(|set| text!(field, set, " ")).collect();
-            let mut rule = Rule { peers: matches, ..self.ports(policy, ports, direction, family) };
+            let mut rule = self.ports(policy, ports, check, family);
+            if direction == Direction::FromProxy {
+                rule.peers.extend((peers.is_empty() || self.covers_this_node(peers)).then(Text::default));
+            } else {
+                let set = Name::hashed(text!("peers-", family), &format!("{} {direction:?} {index}", Key::of(policy)));
+                let sets = self.peers(policy, peers, family, &set, direction);
+                rule.peers.extend(sets.into_iter().map(|set| text!(family, check.peer_field(), set, " ")));
+            }
             if peers.iter().any(|peer| proxy::is_selected(peer, policy.namespace(), &self.caches.namespaces)) {
-                self.allow_proxies(&mut rule, ports, direction, family);
+                self.allow_proxies(&mut rule, ports, check, family);
             }
             rule
         };
         rules.into_iter().enumerate().map(compile).collect()
     }
 
-    fn allow_proxies(
-        &mut self,
-        rule: &mut Rule,
-        ports: List<'_, NetworkPolicyPort>,
-        direction: Direction,
-        family: Family,
-    ) {
+    /// Whether an `ipBlock` admits this node's proxy at the pods of other nodes. It then does so at those of this one.
+    fn covers_this_node(&self, peers: List<'_, NetworkPolicyPeer>) -> bool {
+        let own = self.caches.nodes.named("", self.node).map(|node| proxy::addresses(&node)).unwrap_or_default();
+        let blocks = peers.iter().filter_map(NetworkPolicyPeer::ip_block);
+        let mut ranges = blocks.flat_map(|block| block_ranges(block, Family::V4, None).unwrap_or_default());
+        ranges.any(|(first, last)| own.iter().any(|address| (first..=last).contains(&address.to_bits().into())))
+    }
+
+    fn allow_proxies(&self, rule: &mut Rule, ports: List<'_, NetworkPolicyPort>, check: Check, family: Family) {
         let allowed = self.proxy_ports.into_iter().flat_map(|own| proxy::allowed_ports(own, ports));
         let allowed = ranges::port_set(allowed.map(|port| (port.into(), port.into())).collect());
-        match (direction, family) {
-            (Direction::ToProxy, _) => {
-                // Only the proxy's packets reach this chain.
-                rule.peers = vec![Text::default()];
-                rule.to_proxies = allowed.map(|ports| text!("tcp sport ", ports, " "));
-            }
-            (Direction::Ingress, Family::V4) => {
-                self.add_nodes();
-                rule.peers.push(proxy::from_another_node());
-            }
+        let allowed = allowed.map(|ports| text!("tcp", check.port_field(), ports, " "));
+        match (check.direction, family) {
+            // Only the proxy's connections reach these two chains.
+            (Direction::ToProxy, _) => (rule.peers, rule.to_proxies) = (vec![Text::default()], allowed),
+            (Direction::FromProxy, _) => rule.peers = vec![Text::default()],
+            (Direction::Ingress, Family::V4) => rule.peers.push(text!("ct mark ", INGRESS_MARK, " ")),
             (Direction::Egress, Family::V4) => {
-                self.add_nodes();
                 rule.to_proxies =
-                    allowed.map(|ports| text!("ip daddr @", proxy::nodes_set(), " tcp dport ", ports, " "));
+                    allowed.map(|ports| text!("ip", check.peer_field(), "@", proxy::nodes_set(), " ", ports));
             }
             // IPv6 is not routed between nodes.
             (_, Family::V6) => {}
@@ -259,11 +179,9 @@ impl<'a> Compiler<'a> {
 
     fn add_nodes(&mut self) {
         let set = proxy::nodes_set();
-        if self.named_sets.insert(set.clone()) {
-            self.add(Item::set(&set, text!("type ipv4_addr")));
-            for address in self.caches.nodes.list().iter().flat_map(|node| proxy::addresses(node)) {
-                self.add(Item::element(&set, text!(address)));
-            }
+        self.add(Item::set(&set, text!("type ipv4_addr")));
+        for address in self.caches.nodes.list().iter().flat_map(|node| proxy::addresses(node)) {
+            self.add(Item::element(&set, text!(address)));
         }
     }
 
@@ -294,7 +212,9 @@ impl<'a> Compiler<'a> {
             self.add(Item::set(set, text!("type ", family.address_type())));
             sets.push(text!("@", set));
         }
-        for peer in selectors {
+        // The check of the replies shares the set.
+        let is_new = self.named_sets.insert(set.clone());
+        for peer in selectors.filter(|_| is_new) {
             let (namespaces, mut is_selected) = (&self.caches.namespaces, BTreeMap::new());
             let selects_namespace = |name: &str| match peer.namespace_selector() {
                 Some(selector) => {
@@ -318,7 +238,7 @@ impl<'a> Compiler<'a> {
         &mut self,
         policy: &NetworkPolicy,
         ports: List<'_, NetworkPolicyPort>,
-        direction: Direction,
+        check: Check,
         family: Family,
     ) -> Rule {
         let (mut rule, mut numbers) = (Rule::default(), BTreeMap::<Protocol, Vec<Range>>::new());
@@ -328,13 +248,22 @@ impl<'a> Compiler<'a> {
         for port in ports {
             match (Protocol::parse(port.protocol().unwrap_or_default()), port.port()) {
                 (Some(protocol), None) => rule.ports.push(text!("meta l4proto ", protocol.number(), " ")),
-                (Some(protocol), Some(IntOrString::String(name))) if direction == Direction::Ingress => {
+                (Some(protocol), Some(IntOrString::String(name))) if !check.direction.is_egress() => {
                     rule.own_ports.push((protocol, name));
                 }
-                (Some(_), Some(IntOrString::String(_))) if direction == Direction::ToProxy => {}
+                (Some(_), Some(IntOrString::String(_))) if check.direction == Direction::ToProxy => {}
                 (Some(protocol), Some(IntOrString::String(name))) => {
                     let set = self.named_port_set(family, protocol, &name);
-                    rule.ports.push(text!(family, " daddr . ", protocol, " dport @", set, " "));
+                    rule.ports.push(text!(
+                        family,
+                        check.peer_field(),
+                        ". ",
+                        protocol,
+                        check.port_field(),
+                        "@",
+                        set,
+                        " "
+                    ));
                 }
                 (Some(protocol), Some(IntOrString::Int(first)))
                     if let Some(range) = port_range(first, port.end_port()) =>
@@ -346,8 +275,7 @@ impl<'a> Compiler<'a> {
                 }
             }
         }
-        let matches =
-            |(protocol, ranges)| Some(text!(protocol, direction.port_field(), ranges::port_set(ranges)?, " "));
+        let matches = |(protocol, ranges)| Some(text!(protocol, check.port_field(), ranges::port_set(ranges)?, " "));
         rule.ports.extend(numbers.into_iter().filter_map(matches));
         rule
     }

@@ -4,9 +4,11 @@
 //! address on a pod interface is dropped, the rules outlive the process, and the [`Enforcer`] replaces them only from complete
 //! caches. `docs/cluster/network-policy.md` describes the behaviour.
 
+mod check;
 mod compile;
 mod enforcer;
 mod gate;
+mod hooks;
 mod pods;
 mod proxy;
 mod ranges;

@@ -7,8 +7,7 @@
 use std::net::Ipv4Addr;
 
 use fairlead_client::typed::Lister;
-use fairlead_nft::{Family, Name, Protocol, Text, text};
-use fairlead_services::{INGRESS_MARK, INGRESS_TTL};
+use fairlead_nft::{Family, Name, Protocol};
 use fairlead_typed::core_v1::{Namespace, Node, Pod};
 use fairlead_typed::networking_v1::{NetworkPolicyPeer, NetworkPolicyPort};
 use fairlead_typed::{IntOrString, Kind as _, List};
@@ -25,16 +24,6 @@ const TRAEFIK_PORTS: [(i64, &str); 2] = [(8000, "web"), (8443, "websecure")];
 /// The set of all nodes' IPv4 addresses.
 pub(crate) fn nodes_set() -> Name {
     Name::new("nodes-ip")
-}
-
-/// Matches a forwarded packet of another node's proxy. This node has taken one from its TTL.
-pub(crate) fn from_another_node() -> Text {
-    text!("ip saddr @", nodes_set(), " ip ttl ", INGRESS_TTL - 1, " ")
-}
-
-/// Matches the packet with which this node's proxy accepts a connection.
-pub(crate) fn accepting() -> Text {
-    text!("meta mark ", INGRESS_MARK, " tcp flags & (syn | ack) == syn | ack ")
 }
 
 /// The addresses at which no `ipBlock` allows the node's own proxy. It also listens on that of DNS, which is in the usual block

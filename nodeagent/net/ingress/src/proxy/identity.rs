@@ -7,17 +7,17 @@ use fairlead_services::{INGRESS_MARK, INGRESS_TTL};
 use socket2::SockRef;
 use tokio::net::{TcpSocket, TcpStream};
 
-/// Connects to an endpoint with the proxy's TTL.
+/// Connects to an endpoint with the proxy's mark and TTL.
 pub(super) async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
-    if address.is_ipv6() {
-        return TcpStream::connect(address).await;
+    let socket = if address.is_ipv6() { TcpSocket::new_v6() } else { TcpSocket::new_v4() }?;
+    if address.is_ipv4() {
+        SockRef::from(&socket).set_ttl_v4(INGRESS_TTL.into())?;
     }
-    let socket = TcpSocket::new_v4()?;
-    SockRef::from(&socket).set_ttl_v4(INGRESS_TTL.into())?;
+    mark(&socket)?;
     socket.connect(address).await
 }
 
-/// Marks a socket before it listens. A process that may not do so cannot enforce policies either.
+/// Marks a socket before it listens or connects. A process that may not do so cannot enforce policies either.
 pub(super) fn mark(socket: &TcpSocket) -> io::Result<()> {
     match SockRef::from(socket).set_mark(INGRESS_MARK) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),

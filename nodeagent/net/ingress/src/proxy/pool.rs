@@ -233,6 +233,9 @@ impl Pool {
         if backend.avoids(address) {
             return;
         }
+        if error.kind() == io::ErrorKind::TimedOut {
+            backend.note_timeout();
+        }
         let mut state = self.state();
         let now = state.now;
         if state.unreachable.insert(address, now).is_none() {

@@ -1,5 +1,6 @@
 //! The enforcer between an API server in memory and real connections.
 
+mod connection;
 mod lifecycle;
 mod matrix;
 mod model;

@@ -13,6 +13,7 @@ use fairlead_typed::networking_v1::NetworkPolicy;
 use socket2::{Domain, SockRef, Socket, Type};
 
 use super::Agent;
+use super::connection::Connection;
 
 /// How long a packet that must be dropped is given to arrive.
 const MOMENT: Duration = Duration::from_millis(150);
@@ -37,8 +38,10 @@ impl Lab {
             "metadata: {name: other}\nspec: {podCIDR: 100.64.1.0/24, podCIDRs: [100.64.1.0/24]}\n\
              status: {addresses: [{type: InternalIP, address: 198.18.0.2}]}",
         ));
+        cluster
+            .create(parse::<Node>("metadata: {name: here}\nspec: {podCIDR: 100.64.0.0/24, podCIDRs: [100.64.0.0/24]}"));
         cluster.create(parse::<Pod>(
-            "metadata: {name: app}\nspec: {nodeName: here, containers: [{name: c, image: i}]}\n\
+            "metadata: {name: app}\nspec: {nodeName: here, containers: [{name: c, image: i, ports: [{name: http, containerPort: 80}]}]}\n\
              status: {podIP: 100.64.0.2, podIPs: [{ip: 100.64.0.2}]}",
         ));
         Lab { cluster, node, pod, other }
@@ -146,4 +149,66 @@ async fn egress_rules_hold_for_the_nodes_own_proxy_and_for_no_other_port_of_the_
         });
         futures::future::join_all(checks).await;
     }
+}
+
+#[tokio::test]
+async fn ingress_rules_hold_for_the_nodes_own_proxy_and_for_no_other_program_of_the_node() {
+    fairlead_nft::skip_without_root!();
+    let lab = Lab::new();
+    lab.pod.serve("app", &[80]);
+    for (rules, is_admitted) in [
+        (String::new(), false),
+        ("{}".to_owned(), true),
+        ("{ports: [{port: http}]}".to_owned(), true),
+        ("{from: [{podSelector: {}}]}, {ports: [{port: 81}]}".to_owned(), false),
+        (format!("{{from: [{{{SYSTEM}, {TRAEFIK}}}], ports: [{{port: 80}}]}}"), true),
+        (format!("{{from: [{{{SYSTEM}}}], ports: [{{port: 81}}]}}"), false),
+        ("{from: [{ipBlock: {cidr: 100.64.0.0/16}}]}".to_owned(), true),
+        ("{from: [{ipBlock: {cidr: 0.0.0.0/0, except: [100.64.0.0/24]}}]}".to_owned(), false),
+    ] {
+        lab.enforce(&format!("policyTypes: [Ingress], ingress: [{rules}]")).await;
+        let socket = lab.node.inside(tokio::net::TcpSocket::new_v4).unwrap();
+        SockRef::from(&socket).set_mark(INGRESS_MARK).unwrap();
+        let connect = socket.connect("100.64.0.2:80".parse().unwrap());
+        let result = tokio::time::timeout(if is_admitted { PATIENCE } else { MOMENT }, connect).await;
+        assert_eq!(result.map(Result::unwrap).is_ok(), is_admitted, "{rules}");
+        expect_connection(&lab.node, "198.18.0.1", 64, true, &rules).await;
+    }
+}
+
+#[tokio::test]
+async fn a_change_stops_open_connections_both_ways_until_it_is_undone() {
+    fairlead_nft::skip_without_root!();
+    let lab = Lab::new();
+    let plain = |_: SockRef<'_>| {};
+    let marked = |socket: SockRef<'_>| socket.set_mark(INGRESS_MARK).unwrap();
+    let distant = |socket: SockRef<'_>| socket.set_ttl_v4(INGRESS_TTL.into()).unwrap();
+    lab.enforce("podSelector: {matchLabels: {app: none}}").await;
+    let mut connections = [
+        Connection::open(&lab.other, plain, &lab.pod, plain, "100.64.0.2:1001").await,
+        Connection::open(&lab.other, distant, &lab.pod, plain, "100.64.0.2:1002").await,
+        Connection::open(&lab.node, marked, &lab.pod, plain, "100.64.0.2:1003").await,
+        Connection::open(&lab.node, plain, &lab.pod, plain, "100.64.0.2:1004").await,
+        Connection::open(&lab.pod, plain, &lab.other, plain, "198.18.0.2:1005").await,
+        Connection::open(&lab.pod, plain, &lab.node, marked, "198.18.0.1:1006").await,
+        Connection::open(&lab.pod, plain, &lab.node, plain, "198.18.0.1:1007").await,
+    ];
+    let both = "policyTypes: [Ingress, Egress]";
+    for (spec, open) in [
+        (format!("{both}, ingress: [{{from: [{{{SYSTEM}}}]}}], egress: [{{ports: [{{port: 1005}}]}}]"), "-xxxx-x"),
+        (format!("{both}, ingress: [{{ports: [{{port: 1001}}]}}], egress: [{{ports: [{{port: 1006}}]}}]"), "x--x-xx"),
+        (both.to_owned(), "---x--x"),
+    ] {
+        lab.enforce(&spec).await;
+        let checks = connections.iter_mut().zip(open.chars()).map(async |(connection, open)| {
+            let wait = if open == 'x' { PATIENCE } else { MOMENT };
+            assert_eq!(connection.carries(wait).await, [open == 'x'; 2], "{connection:?}: {spec}");
+        });
+        futures::future::join_all(checks).await;
+    }
+    let last = Connection::open(&lab.other, plain, &lab.pod, plain, "100.64.0.2:1008");
+    lab.enforce("podSelector: {matchLabels: {app: none}}").await;
+    let last = last.await;
+    lab.enforce(both).await;
+    assert!(last.can_be_closed().await);
 }
