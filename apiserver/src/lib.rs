@@ -44,8 +44,8 @@ pub use fairlead_apiserver_storage::{cacher, storage};
 /// Admission plugins, webhooks and policies.
 pub mod admission {
     pub use fairlead_apiserver_admission::{
-        AdminAccess, DeviceSelectors, Error, Expressions, Operation, Parts, Plugin, Review, Rounds, Step, Times, chain,
-        check_types,
+        AdminAccess, DeviceSelectors, Error, Expressions, HostOwnership, Operation, Parts, Plugin, Review, Rounds,
+        Step, Times, chain, check_types,
     };
 }
 

@@ -431,6 +431,7 @@ fn gate(
         metrics: metrics.clone(),
     };
     let mut plugins: Vec<Arc<dyn admission::Plugin>> = vec![Arc::new(admission::AdminAccess(objects()))];
+    plugins.push(Arc::new(admission::HostOwnership { authorizer: Arc::clone(&authorizer), objects: objects() }));
     plugins.extend(admission::chain(settings, &reviewing)?);
     plugins.push(Arc::new(Escalation { authorizer: Arc::clone(&authorizer), objects: objects() }));
     for plugin in &plugins {

@@ -128,6 +128,21 @@ fn a_tenant_gets_access_to_the_nodes_only_from_an_administrator() {
 }
 
 #[test]
+fn a_tenant_adds_to_the_host_of_another_namespace_only_with_a_right_there() {
+    const LOGIN: &str = "create ingress login --rule=bank.test/login=web:80";
+    let Some(cluster) = Cluster::start(&["--runtime=fake", "--nodes=0"]) else { return };
+    cluster.admin("create namespace bank");
+    cluster.admin("create ingress bank --rule=bank.test/*=web:80 --namespace=bank");
+    let is_refused = || cluster.run(TENANT, &format!("{LOGIN} --dry-run=server"), "").is_err();
+    until("the host is known", is_refused);
+    assert!(cluster.run(TENANT, LOGIN, "").unwrap_err().contains("the namespace bank had first"));
+    cluster.run(TENANT, "create ingress own --rule=shop.test/*=web:80", "").unwrap();
+    cluster.admin("create ingress shared --rule=bank.test/shop=web:80");
+    cluster.admin("create rolebinding ann --clusterrole=edit --user=ann --namespace=bank");
+    until("the right holds", || cluster.run(TENANT, LOGIN, "").is_ok());
+}
+
+#[test]
 fn the_tenant_of_a_new_namespace_reads_nothing_of_the_old_one() {
     let Some(cluster) = Cluster::start(&["--runtime=fake", "--nodes=0"]) else { return };
     let (before, old) = (cluster.create_secret("first"), cluster.create_secret("second"));

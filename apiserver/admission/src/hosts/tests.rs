@@ -1,0 +1,129 @@
+//! Writes of a tenant beside the Ingresses of other namespaces.
+
+use super::*;
+use crate::authz::rbac;
+use crate::objects::memory::Memory;
+use crate::objects::testing::object;
+use crate::testing::{objects, review, said};
+
+const POLICY: &str = "
+{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: writer},
+ rules: [{apiGroups: ['*'], resources: [ingresses, httproutes], verbs: [create]}]}
+---
+{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: joe, namespace: partner},
+ roleRef: {kind: ClusterRole, name: writer}, subjects: [{kind: User, name: joe}]}
+";
+const CLASSES: &str = "
+{apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: one}, spec: {controller: a/a}}
+---
+{apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: same}, spec: {controller: a/a}}
+---
+{apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: two}, spec: {controller: b/b}}
+";
+
+/// `rules` are hosts with paths, as in `a.test/x b.test/`.
+fn ingress(namespace: &str, year: u16, rules: &str) -> String {
+    let rule = |rule: &str| {
+        let (host, path) = rule.split_once('/').unwrap();
+        let backend = "backend: {service: {name: web, port: {number: 80}}}";
+        format!("{{host: '{host}', http: {{paths: [{{path: '/{path}', pathType: Prefix, {backend}}}]}}}}")
+    };
+    format!(
+        "{{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {{name: i{year}, namespace: {namespace}, \
+         creationTimestamp: '{year}-01-01T00:00:00Z', annotations: {{}}}}, spec: {{ingressClassName: one, rules: [{}]}}}}",
+        Vec::from_iter(rules.split_whitespace().map(rule)).join(", ")
+    )
+}
+
+fn annotated(ingress: &str, name: &str, value: &str) -> String {
+    ingress.replace("annotations: {}", &format!("annotations: {{nginx.ingress.kubernetes.io/{name}: '{value}'}}"))
+}
+
+fn certified(ingress: &str, host: &str) -> String {
+    ingress.replace("spec: {", &format!("spec: {{tls: [{{hosts: ['{host}'], secretName: s}}], "))
+}
+
+async fn plugin(existing: &[&str]) -> HostOwnership {
+    let authorizer = rbac::testing::following(&Memory::default(), POLICY).await;
+    HostOwnership { authorizer, objects: objects(&[&[CLASSES], existing].concat().join("\n---\n")).await }
+}
+
+async fn is_admitted(plugin: &HostOwnership, mut review: Review) -> bool {
+    let answer = said(plugin, &mut review).await;
+    assert!(answer.is_empty() || answer.contains("had first. That needs an author who may create"), "{answer}");
+    answer.is_empty()
+}
+
+#[tokio::test]
+async fn a_tenant_adds_nothing_to_the_host_of_another_namespace() {
+    let shop = ingress("shop", 2020, "shop.test/ *.wild.test/ a.deep.test/ /");
+    let alias = annotated(&ingress("shop", 2021, "b.test/"), "server-alias", "Alias.test");
+    let plugin = plugin(&[&shop, &alias, &ingress("partner", 2020, "partner.test/")]).await;
+    let new = |rules| ingress("tenant", 2025, rules);
+    for (yaml, expected) in [
+        (new("own.test/ /login"), true),
+        (new("partner.test/login"), true),
+        (new("shop.test/login").replace(": one", ": two"), true),
+        (certified(&new("own.test/"), "*.deep.test"), true),
+        (new("own.test/ shop.test/login"), false),
+        (new("shop.test/.well-known/acme-challenge/x"), false),
+        (new("shop.test/login").replace(": one", ": same"), false),
+        (new("shop.test/login").replace(": one", ": unknown"), false),
+        (new("a.wild.test/"), false),
+        (new("*.deep.test/"), false),
+        (new("alias.test/"), false),
+        (annotated(&new("own.test/"), "server-alias", "x.test, SHOP.test"), false),
+        (certified(&new("own.test/"), "shop.test"), false),
+        (new("").replace("rules: []", "rules: [{host: shop.test}]"), false),
+    ] {
+        assert_eq!(is_admitted(&plugin, review(&yaml, None)).await, expected, "{yaml}");
+    }
+}
+
+#[tokio::test]
+async fn of_two_namespaces_with_one_host_the_first_may_add_and_the_other_may_keep() {
+    let (first, second) =
+        (ingress("first", 2020, "x.test/ *.wild.test/"), ingress("second", 2021, "x.test/b a.wild.test/"));
+    let challenge = ingress("third", 2010, "x.test/.well-known/acme-challenge/a");
+    let elsewhere = ingress("fourth", 2010, "x.test/").replace(": one", ": two");
+    let plugin = plugin(&[&first, &second, &challenge, &elsewhere]).await;
+    for (old, new, expected) in [
+        (&first, first.replace("path: '/'", "path: '/more'"), true),
+        (&second, second.replace("name: web", "name: other"), true),
+        (&second, ingress("second", 2021, "x.test/b a.wild.test/more"), true),
+        (&second, second.replace("'/b'", "'/login'"), false),
+        (&second, annotated(&second, "app-root", "/b"), false),
+        (&second, second.replace("spec: {", "spec: {defaultBackend: {service: {name: a, port: {number: 1}}}, "), false),
+        (&challenge, ingress("third", 2010, "x.test/login"), false),
+        (&elsewhere, elsewhere.replace(": two", ": one"), false),
+    ] {
+        assert_eq!(is_admitted(&plugin, review(&new, Some(old))).await, expected, "{new}");
+    }
+}
+
+#[tokio::test]
+async fn routes_and_gateways_have_hosts_too() {
+    let of_gateway_api = |kind: &str, namespace: &str, spec: &str| {
+        object(&format!(
+            "{{apiVersion: {GATEWAY_API}/v1, kind: {kind}, metadata: {{name: r, namespace: {namespace}}}, spec: {{{spec}}}}}"
+        ))
+    };
+    let route =
+        |namespace, host| of_gateway_api("HTTPRoute", namespace, &format!("hostnames: [{host}], rules: [{{}}]"));
+    let plugin = plugin(&[&ingress("shop", 2020, "shop.test/")]).await;
+    let gateway = of_gateway_api("Gateway", "infra", "listeners: [{hostname: gate.test}, {hostname: '*.apps.test'}]");
+    plugin.objects.create(&GATEWAYS, gateway).await.unwrap();
+    plugin.objects.create(&JUDGED[1], route("bank", "bank.test")).await.unwrap();
+    for (host, as_ingress, as_route) in [
+        ("shop.test", false, false),
+        ("bank.test", false, false),
+        ("gate.test", false, true),
+        ("a.apps.test", true, true),
+    ] {
+        let write = review(&ingress("tenant", 2025, &format!("{host}/")), None);
+        assert_eq!(is_admitted(&plugin, write.clone()).await, as_ingress, "{host}");
+        let (resource, resource_group) = ("httproutes".into(), GATEWAY_API.into());
+        let write = Review { resource, resource_group, object: Some(route("tenant", host)), ..write };
+        assert_eq!(is_admitted(&plugin, write).await, as_route, "{host}");
+    }
+}
