@@ -214,8 +214,10 @@ pub async fn run_admin(command: &AdminCommand) -> Result<()> {
         AdminCommand::SecretsEncrypt(EncryptionCommand::Status(local)) => status(&local.open()?).await,
         AdminCommand::SecretsEncrypt(EncryptionCommand::RotateKeys(waiting)) => {
             let rotation = Rotation::prepare(waiting).await?;
-            if !rotation.secrets.encryption.is_enabled() {
-                return Err(Error::permanent("Secrets are not encrypted; start all servers with --secrets-encryption"));
+            if !rotation.secrets.encryption.is_enabled() || !rotation.record.servers_with_own_provider().is_empty() {
+                return Err(Error::permanent(
+                    "Secrets are not encrypted under the cluster's keys; see `fairlead secrets-encrypt status`",
+                ));
             }
             rotation.run(&rotation.secrets.with_new_encryption_key()?).await
         }
@@ -267,14 +269,16 @@ async fn retire_cas(rotation: &Rotation, force: bool) -> Result<()> {
 
 async fn status(data: &DataDir) -> Result<()> {
     let (secrets, record) = read(data).await?;
+    let own = record.servers_with_own_provider();
     match (secrets.encryption.active_key(), record.servers_without_encryption()) {
+        _ if !own.is_empty() => print(format_args!("Encryption: by your own provider on {}", own.join(", "))),
         (Some(key), _) => {
             let outdated = secrets.encryption.outdated(&record.client).await?.len();
             print(format_args!("Encryption: enabled\nActive key: {key}\nSecrets not under it: {outdated}"));
         }
         (None, servers) if servers.is_empty() || secrets.encryption.is_enabled() => print("Encryption: starting"),
         (None, servers) => {
-            print(format_args!("Encryption: disabled; no --secrets-encryption on {}", servers.join(", ")))
+            print(format_args!("Encryption: disabled; an older release or --etcd-prefix on {}", servers.join(", ")))
         }
     }
     match check_settled(data).await {

@@ -180,12 +180,13 @@ async fn serve(
 
     let (saved, given) = (RefCell::new(state.clone()), options.server()?);
     let announce = async {
-        wait_for_node(data).await?;
         if state.is_joining {
-            wait_for_registration(&connect(data, &state, &format!("{LOOPBACK}:{BALANCER_PORT}"))?, &state.name, &id)
-                .await?;
+            let client = connect(data, &state, &format!("{LOOPBACK}:{BALANCER_PORT}"))?;
+            tokio::try_join!(wait_for_node(data), wait_for_registration(&client, &state.name, &id))?;
             saved.borrow_mut().is_joining = false;
             data.save(&*saved.borrow())?;
+        } else {
+            wait_for_node(data).await?;
         }
         tracing::info!(node = state.name, "the agent is ready");
         ready.await;
@@ -236,12 +237,13 @@ async fn serve(
     tokio::try_join!(announce, maintain).map(drop)
 }
 
-/// If another machine registers the name first, the node agent exits, and that ends the wait.
+/// Fails if another machine registers the name first. This one may then never get a certificate.
 async fn wait_for_registration(client: &Client, name: &str, id: &str) -> Result<()> {
     retry("the Node", Duration::MAX, async || {
         match Api::<core_v1::Node>::new(client).get(name).await.during("read it")? {
             Some(node) if node.annotation(NODE_OWNER) == Some(id) => Ok(()),
-            _ => Err(Error::transient("the node agent has not registered it")),
+            Some(_) => Err(Error::foreign_node("another machine has registered the Node")),
+            None => Err(Error::transient("the node agent has not registered it")),
         }
     })
     .await

@@ -1,8 +1,9 @@
-//! `--secrets-encryption`: the keys, the apiserver's EncryptionConfiguration, and the rewriting of stored Secrets.
+//! The encryption of Secrets: the keys, the apiserver's EncryptionConfiguration, and the rewriting of stored Secrets.
 //!
 //! Former keys and plaintext stay readable, so the newest `cluster.json` restores every backup of its cluster.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use fairlead_assembly::Component;
 use fairlead_client::etcd::{self, kv, pb};
 use fairlead_client::rest::{Client, Patch, Resource, chain};
 use fairlead_client::typed::resource;
@@ -24,6 +25,7 @@ const STORED: [(Resource, &str); 2] = [
         "/registry/federation.fairlead.io/works/",
     ),
 ];
+const PREFIX_FLAG: &str = "etcd-prefix";
 const KEYS_MAX: usize = 4096;
 /// A Secret has up to 1 MiB.
 const PAGE_SECRETS_MAX: i64 = 16;
@@ -36,19 +38,32 @@ pub(crate) struct Encryption {
     active: usize,
 }
 
-/// Whether the apiserver gets [`CONFIG`]. With the flag it does before there is a key, so that the first one needs no restart.
-pub(crate) fn is_configured(secrets: &Secrets, options: &ServerOptions) -> bool {
-    options.secrets_encryption || secrets.encryption.is_enabled()
+/// The operator's first flag for the apiserver with which our encryption would not work.
+fn conflict(options: &ServerOptions) -> Option<String> {
+    let extra = options.extra(Component::Apiserver);
+    extra.flags().map(|(name, _)| name).find(|name| name.starts_with(FLAG) || name == PREFIX_FLAG)
 }
 
-/// Fails if the operator's flags for the apiserver would defeat the encryption.
-pub(crate) fn check_flags(is_encrypted: bool, options: &ServerOptions) -> Result<()> {
-    let extra = options.extra(fairlead_assembly::Component::Apiserver);
-    match extra.flags().map(|(name, _)| name).find(|name| name.starts_with(FLAG) || name == "etcd-prefix") {
-        Some(flag) if is_encrypted => {
-            Err(Error::permanent(format_args!("a cluster with --secrets-encryption cannot use --{flag}")))
-        }
-        _ => Ok(()),
+/// Whether this server lets the cluster encrypt Secrets.
+pub(crate) fn is_wanted(options: &ServerOptions) -> bool {
+    conflict(options).is_none()
+}
+
+/// The operator's own EncryptionConfiguration.
+pub(crate) fn own_provider(options: &ServerOptions) -> Option<String> {
+    options.extra(Component::Apiserver).value(FLAG)
+}
+
+/// Whether [`CONFIG`] is written. It is before there is a key, so that the first one needs no restart.
+pub(crate) fn is_configured(secrets: &Secrets, options: &ServerOptions) -> bool {
+    is_wanted(options) || secrets.encryption.is_enabled()
+}
+
+/// Fails if the operator's flags for the apiserver contradict `--secrets-encryption`.
+pub(crate) fn check_flags(options: &ServerOptions) -> Result<()> {
+    match conflict(options).filter(|_| options.secrets_encryption) {
+        Some(flag) => Err(Error::permanent(format_args!("a server with --secrets-encryption cannot use --{flag}"))),
+        None => Ok(()),
     }
 }
 
@@ -80,6 +95,23 @@ impl Encryption {
             }
         }
         serde_json::from_str(config).is_ok_and(|config| covers(&self.keys, &config))
+    }
+
+    /// Fails unless an apiserver with the operator's flags can read what these keys have encrypted.
+    pub(crate) fn check_readable(&self, options: &ServerOptions) -> Result<()> {
+        let Some(flag) = conflict(options).filter(|_| self.is_enabled()) else { return Ok(()) };
+        let Some(path) = own_provider(options).filter(|_| !options.extra(Component::Apiserver).has(PREFIX_FLAG)) else {
+            return Err(Error::permanent(format_args!("a cluster that encrypts its Secrets cannot use --{flag}")));
+        };
+        let config = std::fs::read_to_string(&path).during(format_args!("read {path}"))?;
+        match (1..).zip(&self.keys).find(|(number, key)| !config.contains(&name(*number)) || !config.contains(*key)) {
+            Some((number, _)) => Err(Error::permanent(format_args!(
+                "{path} lacks {}, under which this cluster has encrypted Secrets; copy the provider secretbox from a server's \
+                 {CONFIG} into it, after your own",
+                name(number)
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Adds a key that only decrypts.
@@ -151,5 +183,26 @@ impl Encryption {
             let outdated = page.iter().filter(|entry| !entry.value.starts_with(prefix.as_bytes()));
             found.extend(outdated.map(|entry| String::from_utf8_lossy(&entry.key[stored.len()..]).into_owned()));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_own_provider_replaces_ours_only_if_it_has_our_keys() {
+        let (mut encryption, file) = (Encryption::default(), tempfile::NamedTempFile::new().unwrap());
+        let with = |flag: &str| ServerOptions::of_line(&format!("server --kube-apiserver-arg={flag}"));
+        let (own, prefixed) = (with(&format!("{FLAG}={}", file.path().display())), with("etcd-prefix=/a"));
+        assert!(is_wanted(&ServerOptions::of_line("server")) && !is_wanted(&own) && !is_wanted(&prefixed));
+        assert!(encryption.check_readable(&own).is_ok() && encryption.check_readable(&prefixed).is_ok());
+
+        encryption.add_key().unwrap();
+        std::fs::write(file.path(), encryption.config(false)).unwrap();
+        encryption.check_readable(&own).unwrap();
+        assert!(encryption.check_readable(&prefixed).unwrap_err().to_string().contains("cannot use --etcd-prefix"));
+        encryption.add_key().unwrap();
+        assert!(encryption.check_readable(&own).unwrap_err().to_string().contains("lacks key-2"));
     }
 }

@@ -28,7 +28,7 @@ pub(crate) const KEYS: &str = "fairlead-keys";
 const GENERATION_KEY: &str = "generation";
 /// The label by which a server marks its Node.
 pub(crate) const SERVER_LABEL: &str = "fairlead.io/server";
-const AGENTS: &str = "system:bootstrappers:fairlead:agent";
+pub(crate) const AGENTS: &str = "system:bootstrappers:fairlead:agent";
 const SERVERS: &str = "system:bootstrappers:fairlead:server";
 const RBAC: &str = "rbac.authorization.k8s.io";
 
@@ -119,7 +119,6 @@ async fn ensure_permissions(client: &Client) -> Result<()> {
     for (name, role, to) in [
         ("fairlead:join", "fairlead:join", &[AGENTS, SERVERS][..]),
         ("fairlead:request-node-certificate", "system:node-bootstrapper", &[AGENTS]),
-        ("fairlead:approve-node-certificate", &format!("{APPROVAL}:nodeclient"), &[AGENTS]),
         ("fairlead:renew-node-certificate", &format!("{APPROVAL}:selfnodeclient"), &["system:nodes"]),
     ] {
         let binding = ClusterRoleBinding::named("", name).with_role_ref(role_ref("ClusterRole", role));

@@ -123,7 +123,7 @@ pub struct ServerOptions {
     /// File that holds --agent-token.
     #[arg(long, value_name = "FILE", conflicts_with = "agent_token")]
     agent_token_file: Option<PathBuf>,
-    /// Encrypt Secrets in the store and in its backups. In an existing cluster this begins once all servers have the flag.
+    /// Refuse flags for the apiserver that keep the cluster from encrypting its Secrets, as it does by default.
     #[arg(long)]
     pub(crate) secrets_encryption: bool,
     /// Serve the store's metrics on port 2381 of this server's address, without authentication.

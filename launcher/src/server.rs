@@ -128,7 +128,7 @@ async fn serve(
     if !options.disable_agent {
         check_archives(data, &options.common)?;
     }
-    encryption::check_flags(options.secrets_encryption, options)?;
+    encryption::check_flags(options)?;
     options.agent_token()?;
     let (state, secrets) = &match datastore {
         Some(datastore) => datastore::server::Start { data, options, datastore }.load_or_create().await?,
@@ -261,7 +261,7 @@ async fn serve(
             never = archive_health::follow(data, &admin, &state.name, state.address), if has_archive => match never {},
             result = network => result,
             result = pool_notice => result,
-            () = approver::run(&admin) => Err(Error::permanent("the approver of serving certificates has ended")),
+            () = approver::run(&admin) => Err(Error::permanent("the approver of the nodes' certificates has ended")),
         }
     };
     tokio::select! {

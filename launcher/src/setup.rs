@@ -87,7 +87,7 @@ pub(crate) async fn found(token: Option<Token>, options: &ServerOptions) -> Resu
     secrets.token_secret = token.map_or(secrets.token_secret, |token| token.secret);
     secrets.agent_secret = options.agent_token()?.map(|token| token.secret);
     secrets.is_hub = options.federation_hub;
-    if options.secrets_encryption {
+    if encryption::is_wanted(options) {
         secrets.encryption.add_key()?;
         secrets.encryption.activate();
     }
@@ -97,7 +97,7 @@ pub(crate) async fn found(token: Option<Token>, options: &ServerOptions) -> Resu
 /// The checks of a joining server's settings. They come before the join, because a new member that exits can cost the quorum.
 pub(crate) fn check_joining(secrets: &Secrets, address: IpAddr, options: &ServerOptions) -> Result<()> {
     check_ranges(secrets, options)?;
-    encryption::check_flags(secrets.encryption.is_enabled(), options)?;
+    secrets.encryption.check_readable(options)?;
     let range = |text: &str| text.parse::<IpNet>().during("read the cluster's address ranges");
     check_fit(address, range(&secrets.cluster_cidr)?, range(&secrets.service_cidr)?)
 }
@@ -149,7 +149,7 @@ pub(crate) async fn resume(
 ) -> Result<()> {
     let token = options.common.token(Role::Server)?;
     data.check_cluster(token.as_ref(), &secrets.lineage())?;
-    encryption::check_flags(secrets.encryption.is_enabled(), options)?;
+    secrets.encryption.check_readable(options)?;
     for (given, own) in [(token, secrets.token()), (options.agent_token()?, secrets.agent_token())] {
         if given.is_some_and(|given| given.secret != own.secret) {
             let advice = "only `fairlead token rotate` changes it";

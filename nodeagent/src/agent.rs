@@ -25,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::certificate::Rejections;
 use crate::certificate::client::Identity;
+use crate::certificate::machine_key;
 use crate::certificate::serving::Serving;
 use crate::clients::Clients;
 use crate::config::{Rate, RuntimeChoice};
@@ -479,5 +480,9 @@ fn inspect(config: &Config, name: &str, cgroups: Option<&Cgroups>) -> Result<Arc
         _ if cgroups.is_none() => vec![Ipv4Addr::LOCALHOST.into()],
         (given, None) => vec![machine::default_address(name, given.first().is_some_and(IpAddr::is_ipv6))],
     };
-    Profile::new(config.node.clone(), machine, addresses, &config.eviction).map(Arc::new)
+    let mut settings = config.node.clone();
+    if config.identity.as_ref().is_some_and(|identity| identity.has_machine_key) {
+        settings.key_id = Some(machine_key::id(&config.cert_dir)?);
+    }
+    Profile::new(settings, machine, addresses, &config.eviction).map(Arc::new)
 }

@@ -88,7 +88,7 @@ pub(super) fn server(options: &ServerOptions, check: CheckFlags) -> Result<Vec<S
     let conflicts = [
         archive::check_flags(options),
         if options.datastore.is_given() { datastore::server::check_flags(options) } else { Ok(()) },
-        encryption::check_flags(options.secrets_encryption, options),
+        encryption::check_flags(options),
         certificates::check_hosts(&secrets, &options.tls_san),
     ];
     let mut found: Vec<_> = conflicts.into_iter().filter_map(|result| Some(result.err()?.to_string())).collect();

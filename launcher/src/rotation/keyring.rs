@@ -20,7 +20,7 @@ use crate::options::ServerOptions;
 use crate::secrets::{Ca, Secrets};
 use crate::state::{CLUSTER, DataDir, ServerState};
 use crate::supervisor::Supervisor;
-use crate::{flags, key_files, objects, trust};
+use crate::{encryption, flags, key_files, objects, trust};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The apiserver reads its encryption configuration every second.
@@ -88,7 +88,8 @@ impl Keyring<'_> {
     fn acknowledgement(&self) -> Acknowledgement {
         Acknowledgement {
             generation: self.secrets.borrow().generation,
-            wants_encryption: self.options.secrets_encryption,
+            wants_encryption: encryption::is_wanted(self.options),
+            has_own_provider: encryption::own_provider(self.options).is_some(),
             handover_key: Some(self.handover_key.public.clone()),
         }
     }
@@ -196,7 +197,9 @@ impl Keyring<'_> {
 
     /// Removes from the store, and so from later backups, what older keys protect or trust.
     async fn clean(&self, record: &Record, secrets: &Secrets) -> Result<()> {
-        secrets.encryption.rewrite(&record.client, self.admin).await?;
+        if record.servers_with_own_provider().is_empty() {
+            secrets.encryption.rewrite(&record.client, self.admin).await?;
+        }
         if secrets.ca_rotation.is_none() && !secrets.history.cas.is_empty() {
             self.distrust_in_aggregated_apis(secrets).await?;
         }

@@ -27,6 +27,9 @@ pub(crate) struct Acknowledgement {
     /// The generation that its components use.
     pub(crate) generation: u64,
     pub(crate) wants_encryption: bool,
+    /// Whether its apiserver has the operator's EncryptionConfiguration.
+    #[serde(default)]
+    pub(crate) has_own_provider: bool,
     /// The public half of its [`HandoverKey`]. 0.3.0 has none.
     pub(crate) handover_key: Option<String>,
 }
@@ -153,6 +156,10 @@ impl Record {
 
     pub(crate) fn servers_without_encryption(&self) -> Vec<String> {
         self.names(|id| !self.acknowledgement(id).is_some_and(|it| it.wants_encryption))
+    }
+
+    pub(crate) fn servers_with_own_provider(&self) -> Vec<String> {
+        self.names(|id| self.acknowledgement(id).is_some_and(|it| it.has_own_provider))
     }
 
     pub(crate) async fn acknowledge(&self, acknowledgement: Acknowledgement) -> Result<()> {

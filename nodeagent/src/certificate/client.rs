@@ -11,9 +11,9 @@ use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::Rejections;
 use super::request::{Purpose, obtain};
 use super::store::{Pair, Store};
+use super::{Rejections, machine_key};
 use crate::files;
 
 /// A rejected certificate is replaced at most this often, because the next one may be rejected too.
@@ -27,6 +27,7 @@ pub(crate) struct IdentitySettings {
     pub(crate) kubeconfig: PathBuf,
     pub(crate) bootstrap_kubeconfig: Option<PathBuf>,
     pub(crate) rotate: bool,
+    pub(crate) has_machine_key: bool,
 }
 
 impl IdentitySettings {
@@ -53,6 +54,7 @@ pub(crate) struct Identity {
     store: Option<Store>,
     /// Chooses the server, if the kubeconfig has a list of them beside it.
     failover: Option<Failover>,
+    machine_key: Option<rcgen::KeyPair>,
 }
 
 fn read_kubeconfig(path: &Path) -> Result<rest::Config, String> {
@@ -88,7 +90,17 @@ impl Identity {
             (existing, None) => (existing?, false),
         };
         let (failover, settings) = (Failover::beside(&settings.kubeconfig)?, settings.clone());
-        Ok(Identity { settings, node: node.to_owned(), clock, base, must_write_kubeconfig, store, failover })
+        let machine_key = settings.has_machine_key.then(|| machine_key::load_or_create(cert_dir)).transpose()?;
+        Ok(Identity {
+            settings,
+            node: node.to_owned(),
+            clock,
+            base,
+            must_write_kubeconfig,
+            store,
+            failover,
+            machine_key,
+        })
     }
 
     /// For the node's clients. Each new connection reads the current certificate.
@@ -205,8 +217,10 @@ impl Identity {
             (None, None) => read_kubeconfig(&self.settings.kubeconfig)?,
         };
         let client = connect(self.balanced(config))?;
+        let key = self.machine_key.as_ref().filter(|_| current.is_none());
         let time_left = current.map_or(Duration::MAX, |pair| pair.time_until(1.0, now));
-        let obtained = tokio::time::timeout(time_left, obtain(&client, store, &self.node, Purpose::Client, self.clock));
+        let obtained =
+            tokio::time::timeout(time_left, obtain(&client, store, &self.node, Purpose::Client, key, self.clock));
         obtained.await.map_err(|_| "the certificate expired before the next one was signed".to_owned())?
     }
 

@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod certificate_test;
 pub(crate) mod client;
+pub(crate) mod machine_key;
 mod request;
 pub(crate) mod serving;
 mod store;

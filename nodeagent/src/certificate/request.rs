@@ -24,16 +24,19 @@ pub(super) enum Purpose<'a> {
     Serving(&'a [String]),
 }
 
-/// Requests a certificate, waits for it, and makes it the store's current one.
+/// Requests a certificate, waits for it, and makes it the store's current one. It is for a new key, unless one is `given`.
 pub(super) async fn obtain(
     client: &Client,
     store: &Store,
     node: &str,
     purpose: Purpose<'_>,
+    given: Option<&KeyPair>,
     clock: Clock,
 ) -> Result<Pair, String> {
-    let key = store.pending_key()?;
-    let request = build(&key, node, purpose).map_err(|error| format!("cannot build a certificate request: {error}"))?;
+    let pending = store.pending_key()?;
+    let key = given.unwrap_or(&pending);
+    let request =
+        build(key, &pending, node, purpose).map_err(|error| format!("cannot build a certificate request: {error}"))?;
     let (api, name) = (Api::new(client), request.name());
     match api.create(&request).await {
         Err(error) if !error.is_already_exists() => return Err(format!("cannot create {name}: {}", chain(&error))),
@@ -51,7 +54,13 @@ pub(super) async fn obtain(
     pair.map_err(|why| format!("{name}: {why}"))
 }
 
-fn build(key: &KeyPair, node: &str, purpose: Purpose<'_>) -> Result<CertificateSigningRequest, rcgen::Error> {
+/// The request is named after the `pending` key, which lasts as long as the attempt.
+fn build(
+    key: &KeyPair,
+    pending: &KeyPair,
+    node: &str,
+    purpose: Purpose<'_>,
+) -> Result<CertificateSigningRequest, rcgen::Error> {
     let (signer, usage, names) = match purpose {
         Purpose::Client => ("kubernetes.io/kube-apiserver-client-kubelet", "client auth", &[][..]),
         Purpose::Serving(names) => ("kubernetes.io/kubelet-serving", "server auth", names),
@@ -64,7 +73,7 @@ fn build(key: &KeyPair, node: &str, purpose: Purpose<'_>) -> Result<CertificateS
         .with_request(params.serialize_request(key)?.pem()?.as_bytes())
         .with_signer_name(signer)
         .with_usages(["digital signature", usage]);
-    let digest = Sha256::new().chain_update(key.der_bytes()).chain_update(format!("{node} {purpose:?}")).finalize();
+    let digest = Sha256::new().chain_update(pending.der_bytes()).chain_update(format!("{node} {purpose:?}")).finalize();
     Ok(CertificateSigningRequest::named("", &format!("node-csr-{}", hex::encode(&digest[..20]))).with_spec(spec))
 }
 

@@ -123,7 +123,7 @@ impl Serving {
                         () = super::wait_for_clock_before(pair.leaf.not_before().min(obtained_at), self.clock) => {}
                     }
                 }
-                let pair = obtain(client, &store, &self.node, Purpose::Serving(&names), self.clock).await?;
+                let pair = obtain(client, &store, &self.node, Purpose::Serving(&names), None, self.clock).await?;
                 self.install(&pair).map(|()| pair)
             };
             let result = tokio::select! {

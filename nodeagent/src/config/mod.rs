@@ -305,8 +305,9 @@ fn node_names(values: &Values) -> Result<Vec<String>, String> {
 
 fn identity(values: &Values) -> Result<Option<IdentitySettings>, String> {
     let (bootstrap_kubeconfig, rotate) = (values.path("bootstrap-kubeconfig"), values.is_on("rotateCertificates"));
+    let has_machine_key = bootstrap_kubeconfig.is_some() && !values.string("node-owner").is_empty();
     match values.path("kubeconfig") {
-        Some(kubeconfig) => Ok(Some(IdentitySettings { kubeconfig, bootstrap_kubeconfig, rotate })),
+        Some(kubeconfig) => Ok(Some(IdentitySettings { kubeconfig, bootstrap_kubeconfig, rotate, has_machine_key })),
         None if bootstrap_kubeconfig.is_some() => Err(invalid("bootstrap-kubeconfig", "needs --kubeconfig")),
         None => Ok(None),
     }

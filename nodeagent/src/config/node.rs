@@ -31,6 +31,8 @@ const LABEL_DOMAINS: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"]
 pub(crate) struct NodeSettings {
     pub(crate) register: bool,
     pub(crate) owner: Option<String>,
+    /// The ID of the machine's key, once that is read.
+    pub(crate) key_id: Option<String>,
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) taints: Vec<Taint>,
     pub(crate) provider_id: String,
@@ -61,6 +63,7 @@ impl NodeSettings {
         Ok(NodeSettings {
             register: values.is_on("registerNode"),
             owner: Some(values.string("node-owner").to_owned()).filter(|owner| !owner.is_empty()),
+            key_id: None,
             labels: labels(values)?,
             taints: taints(values)?,
             provider_id: values.string("providerID").to_owned(),

@@ -36,6 +36,14 @@ step "an agent's token and disk give no more than a node's rights"
 as_agent="KUBECONFIG= kubectl --server https://10.0.0.1:6443 --certificate-authority /var/lib/fairlead/agent/pki/ca.crt --token ${TOKEN: -23}"
 rejects 2 "$as_agent get secret -n kube-system fairlead-keys" Forbidden
 rejects 2 'kubectl --kubeconfig /var/lib/fairlead/agent/pki/node.kubeconfig get secret -n kube-system fairlead-keys' Forbidden
+for name in n3 n1 new; do
+    request=$(openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout /dev/null -subj "/O=system:nodes/CN=system:node:$name" 2>/dev/null | base64 -w0)
+    echo "{apiVersion: certificates.k8s.io/v1, kind: CertificateSigningRequest, metadata: {name: as-$name}, spec: {request: $request,
+      signerName: kubernetes.io/kube-apiserver-client-kubelet, usages: [digital signature, client auth]}}" | sed '1i ---' >csr.yaml
+    on 2 "$as_agent create --validate=false -f csr.yaml" >/dev/null
+done
+eventually on 1 'kubectl get csr as-new | grep Issued'
+prints 1 'kubectl get csr as-n1 as-n3 --no-headers | grep -c Pending' 2
 identity=/var/lib/fairlead/agent/pki/node/kubelet-client-current.pem
 rejects 2 "curl -sS --cacert n1/var/lib/fairlead/server/pki/store-ca.crt --cert $identity https://10.0.0.1:2379/version" curl:
 logs 1 UnknownIssuer

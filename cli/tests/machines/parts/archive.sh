@@ -2,7 +2,7 @@
 readonly DATA=/var/lib/fairlead/server
 boot 1
 profile[1]='export KUBECONFIG=admin.kubeconfig'
-on 1 "printf '%s\n' 'archive-to: $PWD/archive' 'token: $(openssl rand -hex 16)' 'disable-agent: true' 'secrets-encryption: true' \
+on 1 "printf '%s\n' 'archive-to: $PWD/archive' 'token: $(openssl rand -hex 16)' 'disable-agent: true' \
     'etcd-snapshot-retention: 0' 'etcd-arg: [archive-interval=200ms]' >/etc/fairlead/config.yaml"
 serve() {
     start 1 'fairlead server'

@@ -2,10 +2,14 @@
 readonly DATA=/var/lib/fairlead/server STATUS='fairlead secrets-encrypt status' JOIN='fairlead server --server'
 encoded=$(printf only-in-a-secret | base64)
 has_secret() { prints 1 "kubectl -s https://10.0.0.$1:6443 get secret precious -o jsonpath={.data.value}" "$encoded"; }
-first_server
+# provider FILE PROVIDERS
+provider() { echo "{apiVersion: apiserver.config.k8s.io/v1, kind: EncryptionConfiguration, resources: [{resources: [secrets], providers: [$2]}]}" >"$1"; }
+readonly OWN=--kube-apiserver-arg=encryption-provider-config=$PWD/own.yaml
+provider own.yaml '{identity: {}}'
+first_server "$OWN"
 profile[1]+=$'\n'$(manual cluster/setup.md store.env | head -n 1)
 TOKEN=$(cat n1$DATA/server-token)
-for machine in 2 3; do start_node $machine "$(manual cluster/setup.md "$JOIN")" --secrets-encryption; done
+for machine in 2 3; do start_node $machine "$(manual cluster/setup.md "$JOIN")"; done
 boot 4
 cp n1$DATA/{agent-token,cluster.json} .
 start_node 4 'fairlead agent --server https://10.0.0.1:6443 --token-file agent-token'
@@ -16,11 +20,11 @@ grep -qa "$encoded" plain.db
 eventually prints 1 'kubectl logs web' web
 power_off 4
 
-step 'encryption begins when the last server has the flag'
-eventually prints 2 "$STATUS" 'Encryption: disabled; no --secrets-encryption on n1 Rotation: none'
+step 'encryption begins when the last server allows it'
+eventually prints 2 "$STATUS" 'Encryption: by your own provider on n1 Rotation: none'
 rejects 2 'fairlead secrets-encrypt rotate-keys' 'Secrets are not encrypted'
 stop 1
-start_node 1 'fairlead server --secrets-encryption'
+start_node 1 'fairlead server'
 readonly ENCRYPTED='Encryption: enabled Active key: key-1 Secrets not under it: 0 Rotation: none'
 eventually prints 2 "$STATUS" "$ENCRYPTED"
 on 1 'fairlead snapshot save encrypted.db' &>>commands.log
@@ -88,3 +92,16 @@ eventually prints 1 "$STATUS" "$ENCRYPTED"
 has_secret 1
 rejects 4 "$JOIN https://10.0.0.1:6443 --data-dir other --token-file former-token" 'rejects the token'
 eventually prints 1 'kubectl logs web' web
+
+step 'an own provider takes over if it has the keys of the cluster, and other rotations still end'
+stop 1
+mine="{aesgcm: {keys: [{name: mine, secret: $(openssl rand -base64 32)}]}}"
+provider own.yaml "$mine"
+rejects 1 "fairlead server $OWN" 'own.yaml lacks key-1'
+provider own.yaml "$mine, $(jq -c '.resources[0].providers[0]' n1$DATA/pki/encryption-config.json)"
+start_node 1 'fairlead server' "$OWN"
+logs 1 'the server is ready'
+has_secret 1
+on 1 "$(manual cluster/secrets-and-keys.md 'kubectl replace')" &>>commands.log
+on 1 'etcdctl get /registry/secrets/default/precious' | grep -a k8s:enc:aesgcm:v1:mine >/dev/null
+on 1 'fairlead token rotate --timeout 2m' &>>commands.log

@@ -1,49 +1,21 @@
 //! Approves a node's request for a serving certificate, if the node itself made it and it names only the Node's addresses.
-//!
-//! The controller manager approves client certificates only. Every server runs this; the second approval of a request is a conflict.
 
 use std::net::IpAddr;
-use std::time::Duration;
 
-use fairlead_client::cache::InformerOptions;
-use fairlead_client::rest::{self, Client, chain};
-use fairlead_client::typed::{Api, Delta, Informer};
-use fairlead_typed::certificates_v1::{CertificateSigningRequest, CertificateSigningRequestCondition};
+use fairlead_client::rest::{self, Client};
+use fairlead_client::typed::Api;
+use fairlead_typed::certificates_v1::CertificateSigningRequest;
 use fairlead_typed::core_v1::Node;
-use tokio_util::sync::CancellationToken;
 use x509_parser::prelude::{FromDer as _, GeneralName, ParsedExtension, X509CertificationRequest};
 
-/// Pending requests are checked again at this interval.
-const RESYNC: Duration = Duration::from_secs(15);
-
-/// Never returns.
-pub(crate) async fn run(client: &Client) {
-    let informer = Informer::new(&Api::<CertificateSigningRequest>::new(client), InformerOptions::default());
-    let mut changes = informer.changes(Some(RESYNC));
-    let review_all = async {
-        while let Some(delta) = changes.next().await {
-            if let Delta::Added(request) | Delta::Updated { new: request, .. } = delta
-                && let Err(error) = review(client, &request).await
-                && !error.is_conflict()
-            {
-                tracing::warn!(request = request.name(), error = chain(&error), "cannot approve a serving certificate");
-            }
-        }
-    };
-    tokio::join!(informer.run(CancellationToken::new()), review_all);
-}
-
-async fn review(client: &Client, request: &CertificateSigningRequest) -> Result<(), rest::Error> {
-    let Some(name) = requesting_node(request) else { return Ok(()) };
-    if !Api::<Node>::new(client).get(name).await?.is_some_and(|node| is_for(request, &node)) {
-        return Ok(());
-    }
-    let condition = CertificateSigningRequestCondition::default().with_type("Approved").with_status("True");
-    let mut approved = request.clone();
-    approved
-        .status_mut()
-        .set_condition(condition.with_reason("AutoApproved").with_message("It names the node's addresses."));
-    Api::new(client).subresource("approval").update(&approved).await.map(drop)
+/// Why the request may be approved, if it is one for a serving certificate.
+pub(super) async fn review(
+    client: &Client,
+    request: &CertificateSigningRequest,
+) -> Result<Option<&'static str>, rest::Error> {
+    let Some(name) = requesting_node(request) else { return Ok(None) };
+    let node = Api::<Node>::new(client).get(name).await?;
+    Ok(node.is_some_and(|node| is_for(request, &node)).then_some("It names the node's addresses."))
 }
 
 /// The node that made this request, if it is a pending one for a serving certificate.

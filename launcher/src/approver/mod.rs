@@ -1,0 +1,50 @@
+//! Approves the nodes' requests for certificates, except the renewals of client certificates, which the controller manager approves.
+//!
+//! Every server runs this; the second approval of a request is a conflict.
+
+mod joining;
+mod serving;
+
+use std::time::Duration;
+
+use fairlead_client::cache::InformerOptions;
+use fairlead_client::rest::{self, Client, chain};
+use fairlead_client::typed::{Api, Delta, Informer};
+use fairlead_typed::certificates_v1::{CertificateSigningRequest, CertificateSigningRequestCondition};
+use tokio_util::sync::CancellationToken;
+
+use crate::error::retry;
+
+/// Pending requests are checked again at this interval.
+const RESYNC: Duration = Duration::from_secs(15);
+
+/// Never returns.
+pub(crate) async fn run(client: &Client) {
+    let informer = Informer::new(&Api::<CertificateSigningRequest>::new(client), InformerOptions::default());
+    let mut changes = informer.changes(Some(RESYNC));
+    let review_all = async {
+        while let Some(delta) = changes.next().await {
+            if let Delta::Added(request) | Delta::Updated { new: request, .. } = delta
+                && let Err(error) = review(client, &request).await
+                && !error.is_conflict()
+            {
+                tracing::warn!(request = request.name(), error = chain(&error), "cannot approve a node's certificate");
+            }
+        }
+    };
+    let withdraw = async {
+        let goal = "the end of the approval of any name";
+        drop(retry(goal, Duration::MAX, async || joining::withdraw_general_approval(client).await).await);
+    };
+    tokio::join!(informer.run(CancellationToken::new()), review_all, withdraw);
+}
+
+async fn review(client: &Client, request: &CertificateSigningRequest) -> Result<(), rest::Error> {
+    let Some(message) = serving::review(client, request).await?.or(joining::review(client, request).await?) else {
+        return Ok(());
+    };
+    let condition = CertificateSigningRequestCondition::default().with_type("Approved").with_status("True");
+    let mut approved = request.clone();
+    approved.status_mut().set_condition(condition.with_reason("AutoApproved").with_message(message));
+    Api::new(client).subresource("approval").update(&approved).await.map(drop)
+}
