@@ -91,7 +91,7 @@ pub(crate) fn compile(config: &Config, proxy_ports: Option<[u16; 2]>, leases: &L
             }
             let mut verdict = text!("return");
             if is_isolated {
-                lines.push(text!("drop"));
+                lines.push(hooks::denial(check));
                 let chain = Item::shared_chain(check.name(), lines);
                 verdict = text!("goto ", chain.name());
                 compiler.add(chain);

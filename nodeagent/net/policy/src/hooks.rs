@@ -9,23 +9,53 @@ use fairlead_services::{INGRESS_MARK, INGRESS_TTL};
 use crate::check::{Check, Direction};
 use crate::{Config, proxy};
 
-/// The length of a TCP segment without data, with IPv6 and timestamps.
-const EMPTY_SEGMENT_BYTES: u8 = 72;
-
 /// The set of each local pod's address, paired with itself.
 pub(crate) fn self_set(family: Family) -> Name {
     Name::new(text!("self-", family))
 }
 
 /// Rules for the packets that need no check.
-fn exemptions(has_isolated_pods: bool) -> [Text; 2] {
+fn exemptions(has_isolated_pods: bool) -> Vec<Text> {
     let established = if has_isolated_pods {
-        // A connection can always be closed. Otherwise a pod that is deleted by force would leave its peers waiting.
-        text!("tcp flags & (fin | rst) != 0 meta length <= ", EMPTY_SEGMENT_BYTES, " ct state established accept")
+        text!("tcp flags & (fin | rst) != 0 ct state established jump ", closing_chain())
     } else {
         text!("ct state established accept")
     };
-    [established, text!("ct state related accept")]
+    vec![established, text!("ct state related accept")]
+}
+
+fn closing_chain() -> Name {
+    Name::new("closing")
+}
+
+/// A connection can always be closed, by a segment without data. Otherwise a pod that is deleted by force would leave its peers waiting.
+fn closing() -> Item {
+    let headers = [("ipv4", 20_u8), ("ipv6", 40)].into_iter().flat_map(|ip| [5_u8, 8].map(|words| (ip, words)));
+    let rules = headers.map(|((family, bytes), words)| {
+        text!("meta nfproto ", family, " tcp doff ", words, " meta length ", bytes + 4 * words, " accept")
+    });
+    Item::chain(&closing_chain(), rules.collect())
+}
+
+/// The last rule of an isolated pod's chain.
+pub(crate) fn denial(check: Check) -> Text {
+    let is_forwarded = matches!(check.direction, Direction::Egress | Direction::Ingress);
+    if check.is_reply && is_forwarded { text!("goto ", denied_reply_chain()) } else { text!("drop") }
+}
+
+fn denied_reply_chain() -> Name {
+    Name::new("denied-reply")
+}
+
+/// Two peers that send UDP from the port on which they listen share one flow, whichever began it. Each may still send on its own.
+fn denied_reply() -> Item {
+    let rules = [
+        text!("meta l4proto != udp drop"),
+        jump(Direction::Egress, false),
+        jump(Direction::Ingress, false),
+        text!("accept"),
+    ];
+    Item::chain(&denied_reply_chain(), rules.into())
 }
 
 fn jump(direction: Direction, is_reply: bool) -> Text {
@@ -78,6 +108,8 @@ pub(crate) fn add(ruleset: &mut Ruleset, config: &Config, has_isolated_pods: boo
         let address = family.address_type();
         ruleset.add(Item::set(&self_set(family), text!("type ", address, " . ", address)));
     }
+    ruleset.add(closing());
+    ruleset.add(denied_reply());
     for check in Check::all() {
         add_check(ruleset, config, has_isolated_pods, check);
     }

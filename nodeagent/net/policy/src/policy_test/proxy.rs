@@ -212,3 +212,26 @@ async fn a_change_stops_open_connections_both_ways_until_it_is_undone() {
     lab.enforce(both).await;
     assert!(last.can_be_closed().await);
 }
+
+#[tokio::test]
+async fn a_pod_may_send_udp_to_a_peer_that_it_no_longer_admits() {
+    fairlead_nft::skip_without_root!();
+    let lab = Lab::new();
+    let bind = |network: &Namespace, own: &str, peer: &str| {
+        let socket = network.inside(|| std::net::UdpSocket::bind(own)).unwrap();
+        socket.connect(peer).and_then(|()| socket.set_nonblocking(true)).unwrap();
+        tokio::net::UdpSocket::from_std(socket).unwrap()
+    };
+    let (pod, peer) =
+        (bind(&lab.pod, "100.64.0.2:7946", "198.18.0.2:7946"), bind(&lab.other, "198.18.0.2:7946", "100.64.0.2:7946"));
+    let arrives = async |from: &tokio::net::UdpSocket, to: &tokio::net::UdpSocket, wait| {
+        from.send(b"?").await.unwrap();
+        tokio::time::timeout(wait, to.recv(&mut [0])).await.is_ok()
+    };
+    lab.enforce("ingress: [{}]").await;
+    assert!(arrives(&peer, &pod, PATIENCE).await && arrives(&pod, &peer, PATIENCE).await);
+    lab.enforce("policyTypes: [Ingress]").await;
+    assert!(!arrives(&peer, &pod, MOMENT).await && arrives(&pod, &peer, PATIENCE).await);
+    lab.enforce("policyTypes: [Ingress, Egress]").await;
+    assert!(!arrives(&pod, &peer, MOMENT).await);
+}
