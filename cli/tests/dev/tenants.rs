@@ -135,7 +135,7 @@ fn a_tenant_adds_to_the_host_of_another_namespace_only_with_a_right_there() {
     cluster.admin("create ingress bank --rule=bank.test/*=web:80 --namespace=bank");
     let is_refused = || cluster.run(TENANT, &format!("{LOGIN} --dry-run=server"), "").is_err();
     until("the host is known", is_refused);
-    assert!(cluster.run(TENANT, LOGIN, "").unwrap_err().contains("the namespace bank had first"));
+    assert!(cluster.run(TENANT, LOGIN, "").unwrap_err().contains("the namespace bank has"));
     cluster.run(TENANT, "create ingress own --rule=shop.test/*=web:80", "").unwrap();
     cluster.admin("create ingress shared --rule=bank.test/shop=web:80");
     cluster.admin("create rolebinding ann --clusterrole=edit --user=ann --namespace=bank");

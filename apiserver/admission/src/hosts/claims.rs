@@ -14,10 +14,25 @@ const ACME_CHALLENGES: &str = "/.well-known/acme-challenge/";
 /// A host, and something that an object does with it. A change of only the backend is no new claim.
 pub(super) type Claim = (String, String);
 
-/// Whether some name matches both. `*` stands for any number of labels, as in the Gateway API.
-pub(super) fn overlap(one: &str, other: &str) -> bool {
-    let covers = |wide: &str, narrow: &str| wide.strip_prefix('*').is_some_and(|suffix| narrow.ends_with(suffix));
-    one == other || covers(one, other) || covers(other, one)
+/// Whether a wildcard of this object covers the host. `*` stands for one label in an Ingress, and for any in the Gateway API.
+pub(super) fn covers(object: &Object, wildcard: &str, host: &str) -> bool {
+    let labels = wildcard.strip_prefix('*').and_then(|suffix| host.strip_suffix(suffix));
+    labels.is_some_and(|labels| as_ingress(object).is_none() || !labels.contains('.'))
+}
+
+/// Whether the object is an Ingress with a certificate of its own for the host.
+pub(super) fn is_certified(object: &Object, host: &str) -> bool {
+    let mut entries = as_ingress(object).into_iter().flat_map(|ingress| ingress.spec().tls());
+    entries.any(|tls| tls.hosts().is_empty() || tls.hosts().iter().any(|it| it == host || covers(object, it, host)))
+}
+
+/// The wildcards for which `new` has a certificate, and `old` had none.
+pub(super) fn added_wildcard_certificates<'o>(new: &'o Object, old: Option<&Object>) -> Vec<&'o str> {
+    let hosts = as_ingress(new).into_iter().flat_map(|ingress| ingress.spec().tls()).flat_map(|tls| tls.hosts());
+    let had = |host: &str| {
+        old.and_then(as_ingress).is_some_and(|old| old.spec().tls().iter().any(|tls| tls.hosts().contains(host)))
+    };
+    hosts.filter(|host| host.starts_with('*') && !had(host)).collect()
 }
 
 pub(super) fn class(object: &Object) -> Option<&str> {
@@ -50,14 +65,19 @@ pub(super) fn held(object: &Object) -> Vec<String> {
             rules.map(|rule| rule.host().to_owned()).chain(aliases(ingress)).collect()
         }
         None => {
-            // A listener's wildcard is there to be divided among routes.
-            let listeners = spec_list(object, "listeners").iter().filter_map(|listener| listener.at(&["hostname"]));
-            let listeners = listeners.filter_map(Value::as_str).filter(|host| !host.starts_with('*'));
+            // The wildcard of a listener for all namespaces is there to be divided among them.
+            let listeners = spec_list(object, "listeners").iter().filter_map(|listener| {
+                let is_for_all =
+                    listener.at(&["allowedRoutes", "namespaces", "from"]).and_then(Value::as_str) == Some("All");
+                listener.at(&["hostname"])?.as_str().filter(|host| !(is_for_all && host.starts_with('*')))
+            });
             let routes = spec_list(object, "hostnames").iter().filter_map(Value::as_str);
             listeners.chain(routes).map(str::to_owned).collect()
         }
     };
-    hosts.retain(|host| !host.is_empty());
+    // Nobody has a whole top-level domain, and an alias may be anything.
+    let is_wildcard = |host: &str| host.strip_prefix("*.").is_some_and(|domain| domain.contains('.'));
+    hosts.retain(|host| !host.is_empty() && (!host.starts_with('*') || is_wildcard(host)));
     hosts
 }
 
@@ -76,7 +96,7 @@ fn of_ingress(ingress: &Ingress) -> BTreeSet<Claim> {
     for host in spec.rules().iter().map(|rule| rule.host().to_owned()).chain(aliases(ingress)) {
         claims.extend(settings.iter().map(|setting| (host.clone(), setting.clone())));
     }
-    // Many namespaces have a copy of the same wildcard certificate.
+    // Many namespaces have a copy of the same wildcard certificate, so those are judged apart.
     let certified = spec.tls().iter().flat_map(|tls| tls.hosts()).filter(|host| !host.starts_with('*'));
     claims.extend(certified.map(|host| (host.to_owned(), "certificate".to_owned())));
     claims
@@ -91,7 +111,11 @@ fn of_route(route: &Object) -> BTreeSet<Claim> {
 
 /// The hosts for which `new` asks for more than `old` did.
 pub(super) fn added(new: &Object, old: Option<&Object>) -> BTreeSet<String> {
-    let all = |object: &Object| as_ingress(object).map_or_else(|| of_route(object), of_ingress);
+    let all = |object: &Object| {
+        let mut claims = as_ingress(object).map_or_else(|| of_route(object), of_ingress);
+        claims.extend(held(object).into_iter().map(|host| (host, "held".to_owned())));
+        claims
+    };
     let before = old.map(all).unwrap_or_default();
     let added = all(new).into_iter().filter(|claim| !before.contains(claim));
     added.map(|(host, _)| host).filter(|host| !host.is_empty()).collect()

@@ -1,4 +1,5 @@
 //! Keeps a host name with the namespace that had it first: only whoever may write there too can add to it from another one.
+//! Once two namespaces have it, that holds for both, because nothing records which one had it first.
 //!
 //! The ingress merges the rules of all namespaces, and cannot know their authors, so this is decided when they are written.
 
@@ -44,14 +45,6 @@ pub struct HostOwnership {
 struct Holder {
     host: String,
     object: Arc<Object>,
-}
-
-impl Holder {
-    /// Whether it has a better right to its host than `other`: its name is more exact, or it is no younger.
-    fn precedes(&self, other: &Holder) -> bool {
-        let is_more_exact = self.host != other.host && !self.host.starts_with('*');
-        is_more_exact || self.object.creation_timestamp() <= other.object.creation_timestamp()
-    }
 }
 
 /// The controller of each IngressClass.
@@ -113,28 +106,37 @@ impl Plugin for HostOwnership {
             && JUDGED.iter().any(|it| review.is_of(&it.group, &it.resource));
         let Some(object) = review.object.as_ref().filter(|_| is_judged) else { return Ok(()) };
         let added = claims::added(object, review.old.as_deref());
-        if added.is_empty() || self.may_write(review, "").await? {
+        let certificates = claims::added_wildcard_certificates(object, review.old.as_deref());
+        if (added.is_empty() && certificates.is_empty()) || self.may_write(review, "").await? {
             return Ok(());
         }
         let controllers = self.controllers().await?;
         let holders = self.holders(review).await?;
         let (own, foreign): (Vec<_>, Vec<_>) = holders.iter().partition(|it| it.object.namespace() == review.namespace);
-        for host in &added {
-            let own = Vec::from_iter(own.iter().filter(|it| it.host == *host));
-            for other in foreign.iter().filter(|it| claims::overlap(&it.host, host)) {
-                let is_first =
-                    own.iter().any(|it| it.precedes(other) && controllers.may_share(&it.object, &other.object));
-                let namespace = other.object.namespace();
-                if controllers.may_share(object, &other.object)
-                    && !is_first
-                    && !self.may_write(review, namespace).await?
-                {
-                    return Err(review.forbidden(&format!(
-                        "the host {host} would get requests of {}, which the namespace {namespace} had first. That needs an \
-                         author who may create {} there too",
-                        other.host, review.resource
-                    )));
-                }
+        for other in foreign.into_iter().filter(|it| controllers.may_share(object, &it.object)) {
+            // A namespace that has an exact name keeps it below another's wildcard.
+            let has =
+                |host: &str| own.iter().any(|it| it.host == host && controllers.may_share(&it.object, &other.object));
+            let takes = |host: &&str| {
+                *host == other.host
+                    || claims::covers(object, host, &other.host)
+                    || claims::covers(&other.object, &other.host, host) && !has(host)
+            };
+            // A host without a certificate would get this one, and redirects to HTTPS.
+            let certifies = |wildcard: &&str| {
+                claims::covers(object, wildcard, &other.host) && !claims::is_certified(&other.object, &other.host)
+            };
+            let host =
+                added.iter().map(String::as_str).find(takes).or_else(|| certificates.iter().copied().find(certifies));
+            let namespace = other.object.namespace();
+            if let Some(host) = host
+                && !self.may_write(review, namespace).await?
+            {
+                return Err(review.forbidden(&format!(
+                    "the host {host} would get requests for {}, which the namespace {namespace} has. That needs an author who \
+                     may create {} there too",
+                    other.host, review.resource
+                )));
             }
         }
         Ok(())

@@ -50,21 +50,24 @@ async fn plugin(existing: &[&str]) -> HostOwnership {
 
 async fn is_admitted(plugin: &HostOwnership, mut review: Review) -> bool {
     let answer = said(plugin, &mut review).await;
-    assert!(answer.is_empty() || answer.contains("had first. That needs an author who may create"), "{answer}");
+    assert!(answer.is_empty() || answer.contains("has. That needs an author who may create"), "{answer}");
     answer.is_empty()
 }
 
 #[tokio::test]
 async fn a_tenant_adds_nothing_to_the_host_of_another_namespace() {
     let shop = ingress("shop", 2020, "shop.test/ *.wild.test/ a.deep.test/ /");
-    let alias = annotated(&ingress("shop", 2021, "b.test/"), "server-alias", "Alias.test");
-    let plugin = plugin(&[&shop, &alias, &ingress("partner", 2020, "partner.test/")]).await;
+    let alias = annotated(&ingress("shop", 2021, "b.test/"), "server-alias", "Alias.test, *t, *.test");
+    let secure = certified(&ingress("shop", 2022, "a.secure.test/"), "*.secure.test");
+    let plugin = plugin(&[&shop, &alias, &secure, &ingress("partner", 2020, "partner.test/")]).await;
     let new = |rules| ingress("tenant", 2025, rules);
     for (yaml, expected) in [
         (new("own.test/ /login"), true),
         (new("partner.test/login"), true),
         (new("shop.test/login").replace(": one", ": two"), true),
-        (certified(&new("own.test/"), "*.deep.test"), true),
+        (certified(&new("b.secure.test/"), "*.secure.test"), true),
+        (new("a.b.wild.test/"), true),
+        (certified(&new("own.test/"), "*.deep.test"), false),
         (new("own.test/ shop.test/login"), false),
         (new("shop.test/.well-known/acme-challenge/x"), false),
         (new("shop.test/login").replace(": one", ": same"), false),
@@ -81,19 +84,20 @@ async fn a_tenant_adds_nothing_to_the_host_of_another_namespace() {
 }
 
 #[tokio::test]
-async fn of_two_namespaces_with_one_host_the_first_may_add_and_the_other_may_keep() {
+async fn of_two_namespaces_with_one_host_each_may_keep_what_it_has() {
     let (first, second) =
         (ingress("first", 2020, "x.test/ *.wild.test/"), ingress("second", 2021, "x.test/b a.wild.test/"));
     let challenge = ingress("third", 2010, "x.test/.well-known/acme-challenge/a");
     let elsewhere = ingress("fourth", 2010, "x.test/").replace(": one", ": two");
     let plugin = plugin(&[&first, &second, &challenge, &elsewhere]).await;
     for (old, new, expected) in [
-        (&first, first.replace("path: '/'", "path: '/more'"), true),
+        (&first, first.replace("path: '/'", "path: '/more'"), false),
         (&second, second.replace("name: web", "name: other"), true),
         (&second, ingress("second", 2021, "x.test/b a.wild.test/more"), true),
         (&second, second.replace("'/b'", "'/login'"), false),
         (&second, annotated(&second, "app-root", "/b"), false),
         (&second, second.replace("spec: {", "spec: {defaultBackend: {service: {name: a, port: {number: 1}}}, "), false),
+        (&challenge, ingress("third", 2010, "").replace("rules: []", "rules: [{host: x.test}]"), false),
         (&challenge, ingress("third", 2010, "x.test/login"), false),
         (&elsewhere, elsewhere.replace(": two", ": one"), false),
     ] {
@@ -111,13 +115,18 @@ async fn routes_and_gateways_have_hosts_too() {
     let route =
         |namespace, host| of_gateway_api("HTTPRoute", namespace, &format!("hostnames: [{host}], rules: [{{}}]"));
     let plugin = plugin(&[&ingress("shop", 2020, "shop.test/")]).await;
-    let gateway = of_gateway_api("Gateway", "infra", "listeners: [{hostname: gate.test}, {hostname: '*.apps.test'}]");
+    let gateway = of_gateway_api(
+        "Gateway",
+        "infra",
+        "listeners: [{hostname: gate.test}, {hostname: '*.own.test'}, {hostname: '*.apps.test', allowedRoutes: {namespaces: {from: All}}}]",
+    );
     plugin.objects.create(&GATEWAYS, gateway).await.unwrap();
     plugin.objects.create(&JUDGED[1], route("bank", "bank.test")).await.unwrap();
     for (host, as_ingress, as_route) in [
         ("shop.test", false, false),
         ("bank.test", false, false),
         ("gate.test", false, true),
+        ("a.b.own.test", false, true),
         ("a.apps.test", true, true),
     ] {
         let write = review(&ingress("tenant", 2025, &format!("{host}/")), None);

@@ -169,6 +169,14 @@ impl<'a> Annotated<'a> {
         Some(Rule { matcher: Matcher::of_path("/", true), action })
     }
 
+    /// Whether it has more for the host than a challenge, which cert-manager adds for any host that a tenant names.
+    fn holds(&self, host: &str) -> bool {
+        let mut rules = self.ingress.spec().rules().iter().filter(|rule| rule.host() == host);
+        rules.any(|rule| {
+            rule.http().is_none_or(|http| http.paths().iter().any(|it| !it.path().starts_with(ACME_CHALLENGES)))
+        })
+    }
+
     /// `tls_hosts` are those of all Ingresses.
     fn has_tls(&self, host: &str, tls_hosts: &HashSet<&str>) -> bool {
         tls_hosts.contains(host)
@@ -198,9 +206,10 @@ fn site(compiler: &mut Compiler<'_>, host: &str, owners: &[&Annotated<'_>], tls_
         return Site { rules, ..Site::default() };
     }
     let mut site = locations::arrange(&mut compiler.plan, &all);
-    site.rules.splice(..0, owners.iter().find_map(|it| it.app_root()));
+    let mut holders = owners.iter().filter(|it| it.holds(host));
+    site.rules.splice(..0, holders.clone().find_map(|it| it.app_root()));
     if !host.is_empty() && owners.iter().all(|it| it.settings.dialect == Dialect::Nginx) {
-        site.fallback = owners.first().map(|it| it.default_rule(compiler, it.has_tls(host, tls_hosts)));
+        site.fallback = holders.next().map(|it| it.default_rule(compiler, it.has_tls(host, tls_hosts)));
     }
     site
 }
@@ -259,7 +268,8 @@ pub(crate) fn compile(compiler: &mut Compiler<'_>, ours: &[Cached<Ingress>]) {
         let spec = ingress.spec();
         for host in hosts_of(ingress).filter(|host| !host.is_empty()).collect::<HashSet<_>>() {
             hosts.entry(host).or_default().push(each);
-            let rule = spec.default_backend().map(|_| each.default_rule(compiler, each.has_tls(host, &tls_hosts)));
+            let backend = spec.default_backend().filter(|_| each.holds(host));
+            let rule = backend.map(|_| each.default_rule(compiler, each.has_tls(host, &tls_hosts)));
             all.default_backends.entry(host).extend(rule);
         }
         add_certificates(compiler, ingress, &mut all);
@@ -273,13 +283,14 @@ pub(crate) fn compile(compiler: &mut Compiler<'_>, ours: &[Cached<Ingress>]) {
     let mut taken: HashSet<_> = hosts.keys().copied().collect();
     for (host, owners) in &hosts {
         let mut site = site(compiler, host, owners, &tls_hosts);
-        let namespaces = BTreeSet::from_iter(owners.iter().map(|it| it.ingress.namespace()).chain([SYSTEM]));
+        let holders = Vec::from_iter(owners.iter().copied().filter(|it| it.holds(host)));
+        let namespaces = BTreeSet::from_iter(holders.iter().map(|it| it.ingress.namespace()).chain([SYSTEM]));
         let own = by_namespaces.entry(namespaces).or_insert_with_key(|namespaces| {
             let own = Vec::from_iter(general.iter().copied().filter(|it| namespaces.contains(it.ingress.namespace())));
             Arc::new(hostless(compiler, &own, &tls_hosts))
         });
-        site.hostless = Some(Arc::clone(own));
-        for alias in aliases(compiler, owners).iter().filter(|alias| taken.insert(alias)) {
+        site.hostless = (!holders.is_empty()).then(|| Arc::clone(own));
+        for alias in aliases(compiler, &holders).iter().filter(|alias| taken.insert(alias)) {
             *all.sites.entry(alias) = site.clone();
             *all.default_backends.entry(alias) = all.default_backends.entry(host).clone();
             let certificates = all.certificates.entry(host).clone();

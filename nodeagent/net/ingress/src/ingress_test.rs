@@ -120,8 +120,16 @@ async fn hosts_and_path_types_select_the_backend() {
 async fn a_host_s_requests_reach_no_rule_without_a_host_of_another_namespace() {
     let cluster = Cluster::new();
     let _backends = futures::future::join_all(["a", "b"].map(|name| cluster.service(name))).await;
+    let solver = |host| format!("{host} Exact /.well-known/acme-challenge/a a");
     // The Services of the other namespaces do not exist, so their rules respond with 503.
-    cluster.ingress("other/all", &format!("defaultBackend: {}, {}", backend("a"), rules(&[" Prefix /login a"])));
+    cluster.ingress(
+        "other/all",
+        &format!(
+            "defaultBackend: {}, {}",
+            backend("a"),
+            rules(&[" Prefix /login a", &solver("x.test"), &solver("unclaimed.test")])
+        ),
+    );
     cluster.ingress("kube-system/health", &rules(&[" Prefix /health a"]));
     cluster.ingress("paths", &rules(&["x.test Prefix /api a", "*.wild.test Prefix /api a", " Prefix /own b"]));
     let mut client = cluster.start("n", |_| ()).http().await;
@@ -131,6 +139,7 @@ async fn a_host_s_requests_reach_no_rule_without_a_host_of_another_namespace() {
         ("a.wild.test/login", "404"),
         ("x.test/own", "b"),
         ("x.test/health", "503"),
+        ("x.test/.well-known/acme-challenge/a", "503"),
         ("unclaimed.test/login", "503"),
         ("unclaimed.test/", "503"),
     ] {
