@@ -273,12 +273,12 @@ async fn status(data: &DataDir) -> Result<()> {
     match (secrets.encryption.active_key(), record.servers_without_encryption()) {
         _ if !own.is_empty() => print(format_args!("Encryption: by your own provider on {}", own.join(", "))),
         (Some(key), _) => {
-            let outdated = secrets.encryption.outdated(&record.client).await?.len();
+            let outdated = secrets.encryption.outdated(&record).await?.len();
             print(format_args!("Encryption: enabled\nActive key: {key}\nSecrets not under it: {outdated}"));
         }
         (None, servers) if servers.is_empty() || secrets.encryption.is_enabled() => print("Encryption: starting"),
         (None, servers) => {
-            print(format_args!("Encryption: disabled; an older release or --etcd-prefix on {}", servers.join(", ")))
+            print(format_args!("Encryption: disabled; waiting for the upgrade of {}", servers.join(", ")))
         }
     }
     match check_settled(data).await {

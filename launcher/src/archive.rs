@@ -11,11 +11,9 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fairlead_assembly::Component;
 use fairlead_pki::files::{self, PRIVATE};
 
-use crate::encryption;
 use crate::error::{Error, Result};
 use crate::manifests::read_limited;
 use crate::options::{ServerOptions, duration, variable, warn_if_visible};
-use crate::secrets::Secrets;
 use crate::supervisor::Environment;
 use crate::trust;
 
@@ -314,19 +312,13 @@ pub(crate) fn environments(options: &ServerOptions, directory: &Path) -> Result<
 }
 
 /// What the operator may not expect.
-pub(crate) fn warnings(options: &ServerOptions, secrets: &Secrets) -> Result<Vec<&'static str>> {
+pub(crate) fn warnings(options: &ServerOptions) -> Result<Vec<&'static str>> {
     let is_on = location(options).is_some();
-    let is_readable = is_on && key_file(options).is_none();
-    let is_encrypted = encryption::is_configured(secrets, options) || encryption::own_provider(options).is_some();
     let all = [
         (!is_on && options.archive != ArchiveOptions::default(), "nothing is archived without --etcd-s3"),
         (
             is_on && given(&options.archive.etcd_s3_config_secret).is_some(),
             "--etcd-s3-config-secret has no effect beside other settings for S3",
-        ),
-        (
-            is_readable && !is_encrypted,
-            "with --etcd-prefix and without --archive-key-file, whoever reads the archive may read all Secrets",
         ),
         (
             is_on && options.common.token_text()?.is_some_and(|text| text.trim().len() < ADVISED_TOKEN_LENGTH),
@@ -339,6 +331,7 @@ pub(crate) fn warnings(options: &ServerOptions, secrets: &Secrets) -> Result<Vec
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::secrets::Secrets;
 
     const ON: &str = "server --etcd-s3 --etcd-s3-bucket=b";
     const KEY: &str = "--etcd-s3-access-key=id --etcd-s3-secret-key=hunter2";
@@ -438,11 +431,10 @@ mod tests {
 
     #[test]
     fn an_absent_or_weakly_protected_archive_gets_a_warning() {
-        let warned = |line: &str| warnings(&ServerOptions::of_line(line), &secrets()).unwrap().concat();
+        let warned = |line: &str| warnings(&ServerOptions::of_line(line)).unwrap().concat();
         assert_eq!(warned("server") + &warned(ON), "");
         assert_eq!(warned("server --archive-to=/a --archive-key-file=/k"), "");
         assert!(warned("server --etcd-s3-bucket=b").contains("nothing is archived"));
-        assert!(warned("server --archive-to=/a --kube-apiserver-arg=etcd-prefix=/a").contains("all Secrets"));
         assert!(warned(&format!("{ON} --token=my-cluster-password")).contains("token is short"));
     }
 }

@@ -4,7 +4,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fairlead_assembly::Component;
-use fairlead_client::etcd::{self, kv, pb};
+use fairlead_client::etcd::{kv, pb};
 use fairlead_client::rest::{Client, Patch, Resource, chain};
 use fairlead_client::typed::resource;
 use fairlead_typed::core_v1::Secret;
@@ -13,19 +13,17 @@ use serde_json::{Value, json};
 
 use crate::error::{During as _, Error, Result};
 use crate::options::ServerOptions;
+use crate::rotation::Record;
 use crate::secrets::{Secrets, random};
 
 pub(crate) const CONFIG: &str = "pki/encryption-config.json";
 pub(crate) const FLAG: &str = "encryption-provider-config";
-/// What is encrypted, and where it is stored. The Works of a federation's hub hold copies of Secrets.
+/// What is encrypted, and where it is stored below the apiserver's prefix. The Works of a federation's hub hold copies of Secrets.
 const STORED: [(Resource, &str); 2] = [
-    (resource::<Secret>(), "/registry/secrets/"),
-    (
-        Resource::namespaced("federation.fairlead.io", "v1alpha1", "works", "Work"),
-        "/registry/federation.fairlead.io/works/",
-    ),
+    (resource::<Secret>(), "secrets/"),
+    (Resource::namespaced("federation.fairlead.io", "v1alpha1", "works", "Work"), "federation.fairlead.io/works/"),
 ];
-const PREFIX_FLAG: &str = "etcd-prefix";
+pub(crate) const RELOAD_FLAG: &str = "encryption-provider-config-automatic-reload";
 const KEYS_MAX: usize = 4096;
 /// A Secret has up to 1 MiB.
 const PAGE_SECRETS_MAX: i64 = 16;
@@ -38,15 +36,9 @@ pub(crate) struct Encryption {
     active: usize,
 }
 
-/// The operator's first flag for the apiserver with which our encryption would not work.
-fn conflict(options: &ServerOptions) -> Option<String> {
-    let extra = options.extra(Component::Apiserver);
-    extra.flags().map(|(name, _)| name).find(|name| name.starts_with(FLAG) || name == PREFIX_FLAG)
-}
-
 /// Whether this server lets the cluster encrypt Secrets.
 pub(crate) fn is_wanted(options: &ServerOptions) -> bool {
-    conflict(options).is_none()
+    own_provider(options).is_none()
 }
 
 /// The operator's own EncryptionConfiguration.
@@ -59,11 +51,17 @@ pub(crate) fn is_configured(secrets: &Secrets, options: &ServerOptions) -> bool 
     is_wanted(options) || secrets.encryption.is_enabled()
 }
 
-/// Fails if the operator's flags for the apiserver contradict `--secrets-encryption`.
+/// Fails if the operator's flags for the apiserver contradict `--secrets-encryption`, or would keep it from loading a new key.
 pub(crate) fn check_flags(options: &ServerOptions) -> Result<()> {
-    match conflict(options).filter(|_| options.secrets_encryption) {
-        Some(flag) => Err(Error::permanent(format_args!("a server with --secrets-encryption cannot use --{flag}"))),
-        None => Ok(()),
+    let reloads = options.extra(Component::Apiserver).value(RELOAD_FLAG).is_none_or(|value| value == "true");
+    match own_provider(options) {
+        Some(_) if options.secrets_encryption => {
+            Err(Error::permanent(format_args!("a server with --secrets-encryption cannot use --{FLAG}")))
+        }
+        None if !reloads => {
+            Err(Error::permanent(format_args!("--{RELOAD_FLAG} must be true, unless you set --{FLAG}")))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -99,16 +97,16 @@ impl Encryption {
 
     /// Fails unless an apiserver with the operator's flags can read what these keys have encrypted.
     pub(crate) fn check_readable(&self, options: &ServerOptions) -> Result<()> {
-        let Some(flag) = conflict(options).filter(|_| self.is_enabled()) else { return Ok(()) };
-        let Some(path) = own_provider(options).filter(|_| !options.extra(Component::Apiserver).has(PREFIX_FLAG)) else {
-            return Err(Error::permanent(format_args!("a cluster that encrypts its Secrets cannot use --{flag}")));
-        };
-        let config = std::fs::read_to_string(&path).during(format_args!("read {path}"))?;
-        match (1..).zip(&self.keys).find(|(number, key)| !config.contains(&name(*number)) || !config.contains(*key)) {
-            Some((number, _)) => Err(Error::permanent(format_args!(
-                "{path} lacks {}, under which this cluster has encrypted Secrets; copy the provider secretbox from a server's \
-                 {CONFIG} into it, after your own",
-                name(number)
+        let Some(path) = own_provider(options).filter(|_| self.is_enabled()) else { return Ok(()) };
+        let text = std::fs::read(&path).during(format_args!("read {path}"))?;
+        let config = fairlead_api::yaml::to_json(&text).during(format_args!("read {path}"))?.json;
+        let config = String::from_utf8_lossy(&config);
+        let has = |text: &str| config.contains(&format!("\"{text}\""));
+        let key = (1..).zip(&self.keys).find(|(number, key)| !has(&name(*number)) || !has(key));
+        match key.map(|(number, _)| name(number)).or_else(|| (!has("identity")).then(|| "identity".to_owned())) {
+            Some(missing) => Err(Error::permanent(format_args!(
+                "{path} lacks {missing}, which stored Secrets or backups need; copy the providers from a server's {CONFIG} \
+                 into it, after your own"
             ))),
             None => Ok(()),
         }
@@ -146,10 +144,10 @@ impl Encryption {
     }
 
     /// Succeeds once the store's own bytes show every Secret under the active key.
-    pub(crate) async fn rewrite(&self, store: &etcd::Client, client: &Client) -> Result<()> {
+    pub(crate) async fn rewrite(&self, record: &Record, client: &Client) -> Result<()> {
         let mut failure = None;
         for (resource, stored) in STORED {
-            for path in self.outdated_in(store, stored).await? {
+            for path in self.outdated_in(record, stored).await? {
                 let (namespace, name) = path.split_once('/').unwrap_or_default();
                 match client.api(&resource).within(namespace).patch(name, &Patch::Merge(Default::default())).await {
                     Err(error) if !error.is_not_found() => failure = Some(format!("{path}: {}", chain(&error))),
@@ -157,27 +155,28 @@ impl Encryption {
                 }
             }
         }
-        let left = self.outdated(store).await?;
+        let left = self.outdated(record).await?;
         let Some(first) = left.first() else { return Ok(()) };
         let example = failure.as_ref().unwrap_or(first);
         Err(Error::transient(format_args!("{} Secrets are not under the active key, such as {example}", left.len())))
     }
 
     /// `NAMESPACE/NAME` of the Secrets that are not stored under the active key.
-    pub(crate) async fn outdated(&self, store: &etcd::Client) -> Result<Vec<String>> {
+    pub(crate) async fn outdated(&self, record: &Record) -> Result<Vec<String>> {
         let mut found = Vec::new();
         for (_, stored) in STORED {
-            found.extend(self.outdated_in(store, stored).await?);
+            found.extend(self.outdated_in(record, stored).await?);
         }
         Ok(found)
     }
 
-    async fn outdated_in(&self, store: &etcd::Client, stored: &'static str) -> Result<Vec<String>> {
+    async fn outdated_in(&self, record: &Record, stored: &str) -> Result<Vec<String>> {
         let Some(key) = self.active_key() else { return Ok(Vec::new()) };
         let (prefix, mut found) = (format!("k8s:enc:secretbox:v1:{key}:"), Vec::new());
-        let mut request = pb::RangeRequest { limit: PAGE_SECRETS_MAX, ..kv::prefix(stored) };
+        let stored = format!("/{}/{stored}", record.apiserver_prefix().trim_matches('/')).replace("//", "/");
+        let mut request = pb::RangeRequest { limit: PAGE_SECRETS_MAX, ..kv::prefix(stored.clone()) };
         loop {
-            let page = store.range(request.clone()).await.during("read the stored Secrets")?.kvs;
+            let page = record.client.range(request.clone()).await.during("read the stored Secrets")?.kvs;
             let Some(last) = page.last() else { return Ok(found) };
             request.key = [&last.key[..], &[0]].concat().into();
             let outdated = page.iter().filter(|entry| !entry.value.starts_with(prefix.as_bytes()));
@@ -194,15 +193,24 @@ mod tests {
     fn an_own_provider_replaces_ours_only_if_it_has_our_keys() {
         let (mut encryption, file) = (Encryption::default(), tempfile::NamedTempFile::new().unwrap());
         let with = |flag: &str| ServerOptions::of_line(&format!("server --kube-apiserver-arg={flag}"));
-        let (own, prefixed) = (with(&format!("{FLAG}={}", file.path().display())), with("etcd-prefix=/a"));
-        assert!(is_wanted(&ServerOptions::of_line("server")) && !is_wanted(&own) && !is_wanted(&prefixed));
-        assert!(encryption.check_readable(&own).is_ok() && encryption.check_readable(&prefixed).is_ok());
+        let own = with(&format!("{FLAG}={}", file.path().display()));
+        assert!(is_wanted(&ServerOptions::of_line("server")) && is_wanted(&with("etcd-prefix=/a")) && !is_wanted(&own));
+        assert!(check_flags(&with(&format!("{RELOAD_FLAG}=false"))).is_err());
+        encryption.check_readable(&own).unwrap();
 
         encryption.add_key().unwrap();
-        std::fs::write(file.path(), encryption.config(false)).unwrap();
-        encryption.check_readable(&own).unwrap();
-        assert!(encryption.check_readable(&prefixed).unwrap_err().to_string().contains("cannot use --etcd-prefix"));
+        let first = encryption.config(false);
         encryption.add_key().unwrap();
-        assert!(encryption.check_readable(&own).unwrap_err().to_string().contains("lacks key-2"));
+        let both = encryption.config(false);
+        for (text, lacks) in [
+            (&*both, ""),
+            (&first, "lacks key-2"),
+            (&format!("a: b # {both}"), "lacks key-1"),
+            (&both.replace("identity", "kms"), "lacks identity"),
+        ] {
+            std::fs::write(file.path(), text).unwrap();
+            let error = encryption.check_readable(&own).err().map(|it| it.to_string()).unwrap_or_default();
+            assert!(error.contains(lacks) && error.is_empty() == lacks.is_empty(), "{lacks}: {error}");
+        }
     }
 }

@@ -100,9 +100,7 @@ pub(crate) fn apiserver(
         flags.set("etcd-require-majority", "true");
     }
     if encryption::is_configured(secrets, options) {
-        flags
-            .file(encryption::FLAG, &data.file(encryption::CONFIG))
-            .set("encryption-provider-config-automatic-reload", "true");
+        flags.file(encryption::FLAG, &data.file(encryption::CONFIG)).set(encryption::RELOAD_FLAG, "true");
     }
     options.extra(Component::Apiserver).over(flags.journal_dir(&data.file("journal")).args())
 }

@@ -134,7 +134,7 @@ async fn serve(
         Some(datastore) => datastore::server::Start { data, options, datastore }.load_or_create().await?,
         None => setup::load_or_create(data, options).await?,
     };
-    archive::warnings(options, secrets)?.iter().for_each(|warning| tracing::warn!("{warning}"));
+    archive::warnings(options)?.iter().for_each(|warning| tracing::warn!("{warning}"));
     let (admin, handover_key) = (admin_client(data)?, HandoverKey::load_or_create(data)?);
     let keyring =
         Keyring { data, state, options, supervisor, admin: &admin, handover_key, secrets: secrets.clone().into() };

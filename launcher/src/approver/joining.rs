@@ -7,12 +7,12 @@ use fairlead_client::typed::Api;
 use fairlead_nodeagent::{NODE_KEY, key_id};
 use fairlead_typed::Kind as _;
 use fairlead_typed::certificates_v1::CertificateSigningRequest;
-use fairlead_typed::core_v1::Node;
+use fairlead_typed::core_v1::{Node, Secret};
 use fairlead_typed::rbac_v1::ClusterRoleBinding;
 use x509_parser::prelude::{FromDer as _, X509CertificationRequest};
 
 use crate::error::{During as _, Result};
-use crate::objects::AGENTS;
+use crate::objects::{AGENTS, SYSTEM};
 
 /// The node and the ID of the key, if this is a pending request of an agent for a client certificate. The signer checks the rest.
 fn requested(request: &CertificateSigningRequest) -> Option<(String, String)> {
@@ -43,6 +43,12 @@ pub(super) async fn review(
     request: &CertificateSigningRequest,
 ) -> std::result::Result<Option<&'static str>, rest::Error> {
     let Some((name, key)) = requested(request) else { return Ok(None) };
+    // A pending request must not outlive its token.
+    if let Some(id) = request.spec().username().strip_prefix("system:bootstrap:")
+        && Api::<Secret>::new(client).within(SYSTEM).get(&format!("bootstrap-token-{id}")).await?.is_none()
+    {
+        return Ok(None);
+    }
     Ok(verdict(Api::<Node>::new(client).get(&name).await?.as_ref(), &key))
 }
 

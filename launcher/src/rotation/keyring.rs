@@ -90,6 +90,7 @@ impl Keyring<'_> {
             generation: self.secrets.borrow().generation,
             wants_encryption: encryption::is_wanted(self.options),
             has_own_provider: encryption::own_provider(self.options).is_some(),
+            apiserver_prefix: self.options.extra(Component::Apiserver).value("etcd-prefix"),
             handover_key: Some(self.handover_key.public.clone()),
         }
     }
@@ -198,7 +199,7 @@ impl Keyring<'_> {
     /// Removes from the store, and so from later backups, what older keys protect or trust.
     async fn clean(&self, record: &Record, secrets: &Secrets) -> Result<()> {
         if record.servers_with_own_provider().is_empty() {
-            secrets.encryption.rewrite(&record.client, self.admin).await?;
+            secrets.encryption.rewrite(record, self.admin).await?;
         }
         if secrets.ca_rotation.is_none() && !secrets.history.cas.is_empty() {
             self.distrust_in_aggregated_apis(secrets).await?;

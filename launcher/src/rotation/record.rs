@@ -30,6 +30,8 @@ pub(crate) struct Acknowledgement {
     /// Whether its apiserver has the operator's EncryptionConfiguration.
     #[serde(default)]
     pub(crate) has_own_provider: bool,
+    /// Its apiserver's `--etcd-prefix`.
+    pub(crate) apiserver_prefix: Option<String>,
     /// The public half of its [`HandoverKey`]. 0.3.0 has none.
     pub(crate) handover_key: Option<String>,
 }
@@ -156,6 +158,11 @@ impl Record {
 
     pub(crate) fn servers_without_encryption(&self) -> Vec<String> {
         self.names(|id| !self.acknowledgement(id).is_some_and(|it| it.wants_encryption))
+    }
+
+    /// Where this server's apiserver keeps its objects.
+    pub(crate) fn apiserver_prefix(&self) -> String {
+        self.acknowledgement(self.own_id).and_then(|it| it.apiserver_prefix).unwrap_or_else(|| "/registry".to_owned())
     }
 
     pub(crate) fn servers_with_own_provider(&self) -> Vec<String> {

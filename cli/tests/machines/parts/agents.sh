@@ -49,3 +49,11 @@ rejects 2 "curl -sS --cacert n1/var/lib/fairlead/server/pki/store-ca.crt --cert 
 logs 1 UnknownIssuer
 key=$(sed -n 3p n1/var/lib/fairlead/server/pki/ca.key)
 grep -rqF -- "$key" n1/var/lib/fairlead && ! grep -rqF -- "$key" n2/var/lib/fairlead || fail "an agent has the CA's key"
+
+step 'a request for a name in use is not approved later, once its token is revoked'
+bootstrap=${TOKEN: -23}
+on 1 "kubectl delete secret -n kube-system bootstrap-token-${bootstrap%.*}" >/dev/null
+power_off 3
+on 1 'kubectl delete node n3; kubectl label csr as-n3 a=b' >/dev/null
+sleep 3
+prints 1 'kubectl get csr as-n3 --no-headers | grep -c Pending' 1

@@ -98,7 +98,7 @@ stop 1
 mine="{aesgcm: {keys: [{name: mine, secret: $(openssl rand -base64 32)}]}}"
 provider own.yaml "$mine"
 rejects 1 "fairlead server $OWN" 'own.yaml lacks key-1'
-provider own.yaml "$mine, $(jq -c '.resources[0].providers[0]' n1$DATA/pki/encryption-config.json)"
+provider own.yaml "$mine, $(jq -c '.resources[0].providers[]' n1$DATA/pki/encryption-config.json | paste -sd,)"
 start_node 1 'fairlead server' "$OWN"
 logs 1 'the server is ready'
 has_secret 1
