@@ -30,6 +30,8 @@ impl Cluster {
         let cluster = Cluster { kubeconfig: dev.ready(), _dev: dev, home: TempDir::new().unwrap() };
         cluster.let_shop("bob");
         cluster.bind("ann", "--user=ann", TENANT);
+        // `edit` gets the rules of `view` in a second round of aggregation, after those for Secrets.
+        until("the role is complete", || cluster.run(TENANT, "auth can-i watch pods", "").is_ok());
         Some(cluster)
     }
 
@@ -153,20 +155,25 @@ fn the_tenant_of_a_new_namespace_reads_nothing_of_the_old_one() {
     let read = |who, verb, query: &str| {
         cluster.run(who, &format!("{verb} --raw {SECRETS}?{query}"), "").unwrap_or_else(|error| error)
     };
-    let (exact, watch) = ("resourceVersionMatch=Exact&resourceVersion", "watch=1&timeoutSeconds=2&resourceVersion");
+    // A watch that is refused ends at once. One that is served stays open, so only its first event is read.
+    let first_event = |who, query: &str| {
+        Background::spawn(&mut cluster.command(who, &format!("get --raw {SECRETS}?{query}"))).line("")
+    };
+    let (exact, watch) = ("resourceVersionMatch=Exact&resourceVersion", "watch=1&timeoutSeconds=120&resourceVersion");
     for query in [format!("{exact}={old}"), format!("limit=9&continue={token}"), format!("{watch}={before}")] {
-        let (tenant, admin) = (read(TENANT, "get", &query), read(ADMIN, "get", &query));
+        let tenant = read(TENANT, "get", &query);
+        let admin = if query.starts_with(watch) { first_event(ADMIN, &query) } else { read(ADMIN, "get", &query) };
         assert!(tenant.contains("before the namespace") && !tenant.contains("second"), "{query}: {tenant}");
         assert!(admin.contains("second"), "{query}: {admin}");
     }
-    let itself = format!("get --raw /api/v1/watch/namespaces/shop?timeoutSeconds=2&resourceVersion={old}");
+    let itself = format!("get --raw /api/v1/watch/namespaces/shop?timeoutSeconds=120&resourceVersion={old}");
     assert!(cluster.run(TENANT, &itself, "").unwrap().contains("before the namespace"));
     assert!(read(TENANT, "delete", &format!("{exact}={old}")).contains("before the namespace"));
 
     cluster.create_secret("later");
     cluster.admin("label namespace shop changed=since");
     assert!(read(TENANT, "get", &format!("{exact}={own}")).contains(r#""name":"own""#));
-    assert!(read(TENANT, "get", &format!("{watch}={own}")).contains(r#""name":"later""#));
+    assert!(first_event(TENANT, &format!("{watch}={own}")).contains(r#""name":"later""#));
 }
 
 #[test]

@@ -179,11 +179,13 @@ fn a_download_that_keeps_stalling_resumes_while_it_advances() {
     const CONTENT: &[u8] = b"abcdef";
     let mut held = Vec::new();
     let url = listen(move |mut stream| {
-        let range = Request::read(&mut stream).unwrap().headers.remove("range");
+        // A client that has timed out may have closed the connection, even before its request.
+        let Some(mut request) = Request::read(&mut stream) else { return };
+        let range = request.headers.remove("range");
         let start: usize = range.map_or(0, |it| it["bytes=".len()..][..1].parse().unwrap());
         let status = if start == 0 { 200 } else { 206 };
         let whole = response(status, &format!("content-range: bytes {start}-5/6\r\n"), &CONTENT[start..]);
-        stream.write_all(&whole[..whole.len() - (CONTENT.len() - start - 1)]).unwrap();
+        let _ = stream.write_all(&whole[..whole.len() - (CONTENT.len() - start - 1)]);
         held.push(stream);
     });
     // The five stalls together are much longer than the patience.

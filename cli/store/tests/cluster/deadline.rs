@@ -52,11 +52,13 @@ async fn put_without_a_clock(url: &str) -> anyhow::Result<String> {
 async fn a_call_without_a_quorum_ends_at_its_clients_deadline() -> anyhow::Result<()> {
     let cluster = Cluster::start(Config::new(crate::settings::ours())).await?;
     let leader = cluster.wait_leader(PATIENCE).await?;
+    let url = cluster.member(&leader)?.client_url();
+    // The proposal with which the member has published itself may have been lost in an election, and repeated.
+    let failed_at_start = Page::of(&url).await?.sum("etcd_server_proposals_failed_total");
     for member in cluster.members().iter().filter(|member| member.name() != leader) {
         member.pause()?;
     }
     let stopped = Instant::now();
-    let url = cluster.member(&leader)?.client_url();
     let channel = Endpoint::from_shared(url.clone())?.connect().await?;
 
     let put = pb::PutRequest { key: "k".into(), ..Default::default() };
@@ -106,7 +108,7 @@ async fn a_call_without_a_quorum_ends_at_its_clients_deadline() -> anyhow::Resul
     };
     assert!(handled("Put") >= 1.0 && handled("Watch") == 1.0, "{} {}", handled("Put"), handled("Watch"));
     assert_eq!(page.sum("etcd_server_proposals_pending"), 0.0, "nobody waits any more");
-    assert_eq!(page.sum("etcd_server_proposals_failed_total"), 2.0);
+    assert_eq!(page.sum("etcd_server_proposals_failed_total"), failed_at_start + 2.0);
     assert_eq!(page.sum("etcd_debugging_mvcc_watcher_total"), 0.0);
     for member in cluster.members().iter().filter(|member| member.name() != leader) {
         member.resume()?;

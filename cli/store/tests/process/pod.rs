@@ -34,6 +34,16 @@ fn pid(child: &Child) -> Option<Pid> {
     Pid::from_raw(child.id()?.cast_signed())
 }
 
+/// Waits for the effect of SIGSTOP. Until the thread that gets it is scheduled, the others go on.
+async fn until_stopped(process: Pid) {
+    let is_stopped = || {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", process.as_raw_nonzero())).unwrap().flatten();
+        let mut statuses = threads.filter_map(|it| std::fs::read_to_string(it.path().join("status")).ok());
+        statuses.all(|it| it.contains("\nState:\tT"))
+    };
+    assert!(eventually(async || is_stopped()).await, "{process:?} does not stop");
+}
+
 impl Pods {
     fn new() -> Pods {
         let mut ports = ports();
@@ -91,6 +101,17 @@ impl Pods {
         let log = std::fs::File::create(self.path(&format!("{pod}.log"))).unwrap();
         let child = self.command(pod, "run").process_group(0).stdout(Stdio::null()).stderr(log).spawn().unwrap();
         assert!(self.running[pod].replace(child).is_none());
+    }
+
+    /// The process of the pod's member, which is a child of its supervisor.
+    fn member(&self, pod: usize) -> Pid {
+        let parent = self.running[pod].as_ref().unwrap().id().unwrap();
+        let is_child = |pid: &i32| {
+            std::fs::read_to_string(format!("/proc/{pid}/status"))
+                .is_ok_and(|it| it.contains(&format!("\nPPid:\t{parent}\n")))
+        };
+        let mut all = std::fs::read_dir("/proc").unwrap().filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok());
+        all.find(is_child).and_then(Pid::from_raw).unwrap()
     }
 
     /// Ends all processes of the pod, as the end of a container does.
@@ -255,6 +276,7 @@ async fn pods_that_return_with_a_given_up_cluster_do_not_become_ready() {
     }
     let supervisor = pid(pods.running[0].as_ref().unwrap()).unwrap();
     kill_process_group(supervisor, Signal::STOP).unwrap();
+    until_stopped(pods.member(0)).await;
     [1, 2].into_iter().for_each(|pod| pods.start(pod));
     pods.logs(1, "the member votes").await;
     kill_process_group(supervisor, Signal::CONT).unwrap();
@@ -383,17 +405,14 @@ async fn the_liveness_probe_counts_only_once_the_member_has_responded() {
     pods.expect(0, "found", true, "founded a cluster").await;
     pods.start(0);
     pods.logs(0, "the member votes").await;
-    let parent = pods.running[0].as_ref().unwrap().id().unwrap();
-    let is_child = |pid: &i32| {
-        std::fs::read_to_string(format!("/proc/{pid}/status"))
-            .is_ok_and(|it| it.contains(&format!("\nPPid:\t{parent}\n")))
-    };
-    let mut all = std::fs::read_dir("/proc").unwrap().filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok());
-    let member = all.find(is_child).and_then(Pid::from_raw).unwrap();
+    let member = pods.member(0);
     let url = format!("http://{}:{}/livez", pods.host(0), pods.ports[2] + 1);
     // A member that is stopped before the first probe is as silent as one that imports its data.
     for (signal, expected) in [(Signal::STOP, "200"), (Signal::CONT, "200"), (Signal::STOP, "503")] {
         kill_process(member, signal).unwrap();
+        if signal == Signal::STOP {
+            until_stopped(member).await;
+        }
         let output = Command::new("curl").args(["-s", "--noproxy", "*", "-w", "%{http_code}", &url]).output().await;
         assert_eq!(output.unwrap().stdout, expected.as_bytes(), "after {signal:?}");
     }

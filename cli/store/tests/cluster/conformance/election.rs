@@ -21,6 +21,14 @@ async fn campaign(env: &Env, name: &str, lease: i64, value: &str) -> anyhow::Res
     env.election.clone().campaign(request).await?.into_inner().leader.context("no leader key")
 }
 
+/// Waits until a second candidate has its key. Otherwise the row's next write could get the earlier revision.
+async fn until_two_in_line(env: &Env) -> anyhow::Result<()> {
+    while env.kv.clone().range(range("vote/", "vote0")).await?.into_inner().count < 2 {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    Ok(())
+}
+
 fn shown(env: &Env, key: &LeaderKey) -> String {
     let by_number = text(&key.key).replace(&format!("{:x}", key.lease), &env.show.lease(key.lease));
     format!("{} {by_number} rev{} {}", text(&key.name), env.show.revision(key.rev), env.show.lease(key.lease))
@@ -96,6 +104,7 @@ fn office_rows() -> Vec<Row> {
                     async move { campaign(&env, "vote", second, "two").await }
                 });
                 tokio::pin!(waiter);
+                until_two_in_line(&env).await?;
                 anyhow::ensure!(timeout(WAITS_FOR, &mut waiter).await.is_err(), "two leaders");
                 let resigned = resign(&env, Some(key)).await;
                 let key = timeout(Duration::from_secs(5), &mut waiter).await.context("not woken")???;
@@ -110,6 +119,7 @@ fn office_rows() -> Vec<Row> {
                 async move { campaign(&env, "vote", second, "two").await }
             });
             tokio::pin!(waiter);
+            until_two_in_line(&env).await?;
             anyhow::ensure!(timeout(WAITS_FOR, &mut waiter).await.is_err(), "two leaders");
             env.lease.clone().lease_revoke(LeaseRevokeRequest { id: first }).await?;
             let key = timeout(Duration::from_secs(5), &mut waiter).await.context("not woken")???;

@@ -1,5 +1,6 @@
 //! Rights end when they are taken away, also for calls that last, and do not end with the token of such a call.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -33,6 +34,21 @@ async fn next(stream: &mut Streaming<Bytes>) -> String {
     }
 }
 
+fn is_expired(response: &str) -> bool {
+    response.contains("invalid auth token")
+}
+
+/// Logs in again if a stall has outlasted the short life of the token. Such a call has had no effect.
+async fn as_root(anonymous: &Session, method: &str, request: Message) -> Bytes {
+    let mut response: Result<Bytes, String> = Err(String::new());
+    let is_accepted = async || {
+        response = anonymous.root().await.call(method, request.clone()).await;
+        !response.as_ref().is_err_and(|error| is_expired(error))
+    };
+    eventually(is_accepted).await;
+    response.unwrap_or_else(|error| panic!("{method}: {error}"))
+}
+
 /// Ways to take alice's rights. The last one leaves another user of her name.
 fn revocations() -> [Vec<(&'static str, Message)>; 3] {
     let deleted = ("Auth/UserDelete", name("alice"));
@@ -45,15 +61,23 @@ fn revocations() -> [Vec<(&'static str, Message)>; 3] {
 async fn a_watch_and_an_observer_outlive_their_token_and_not_their_rights() {
     for (revocation, flags) in revocations().into_iter().zip(["--auth-token-ttl=1".to_owned(), jwt(), String::new()]) {
         let (_node, anonymous) = start(&flags).await;
-        let alice = anonymous.alice().await;
-        let mut watch =
-            alice.stream("Watch/Watch", &[message().nested(1, "create_request", key("app/e/k"))]).await.unwrap();
-        let mut observer = alice.stream("Election/Observe", &[name("app/e")]).await.unwrap();
-        next(&mut watch).await;
+        let mut opened = None;
+        // A stall may outlast the token. The watch comes last, so its creation shows that the token was valid for both.
+        let is_open = eventually(async || {
+            let alice = anonymous.alice().await;
+            let observer = alice.stream("Election/Observe", &[name("app/e")]).await.unwrap();
+            let mut watch =
+                alice.stream("Watch/Watch", &[message().nested(1, "create_request", key("app/e/k"))]).await.unwrap();
+            let created = next(&mut watch).await;
+            opened = Some((watch, observer));
+            !is_expired(&created)
+        });
+        assert!(is_open.await, "{flags}");
+        let (mut watch, mut observer) = opened.unwrap();
         tokio::time::sleep(Duration::from_secs(if flags.contains("ttl") { 3 } else { 0 })).await;
-        anonymous.root().await.must("Auth/RoleAdd", name("another")).await;
+        as_root(&anonymous, "Auth/RoleAdd", name("another")).await;
         for is_revoked in [false, true] {
-            anonymous.root().await.must("KV/Put", put("app/e/k")).await;
+            as_root(&anonymous, "KV/Put", put("app/e/k")).await;
             let (watched, observed) = (next(&mut watch).await, next(&mut observer).await);
             assert_eq!(
                 [&watched, &observed].map(|it| it.contains("the value")),
@@ -62,7 +86,7 @@ async fn a_watch_and_an_observer_outlive_their_token_and_not_their_rights() {
             );
             assert_eq!(watched.contains("permission denied"), is_revoked);
             for (method, request) in revocation.iter().filter(|_| !is_revoked) {
-                anonymous.root().await.must(method, request.clone()).await;
+                as_root(&anonymous, method, request.clone()).await;
             }
         }
     }
@@ -72,19 +96,28 @@ async fn a_watch_and_an_observer_outlive_their_token_and_not_their_rights() {
 async fn a_waiter_outlives_its_token_and_a_revoked_one_leaves_no_key() {
     for revocation in revocations().into_iter().chain([Vec::new()]) {
         let (_node, anonymous) = start("--auth-token-ttl=2").await;
-        let held = anonymous.root().await.must("Lock/Lock", name("app/l")).await;
-        let in_line =
-            async || fields(&anonymous.root().await.must("KV/Range", range("app/l/", "app/l0")).await, 2).len();
-        let alice = anonymous.alice().await;
+        let held = as_root(&anonymous, "Lock/Lock", name("app/l")).await;
+        let in_line = async || fields(&as_root(&anonymous, "KV/Range", range("app/l/", "app/l0")).await, 2).len();
+        let has_waited = Cell::new(false);
+        let locking = async {
+            loop {
+                let outcome = anonymous.alice().await.outcome("Lock/Lock", name("app/l")).await;
+                // A stall may outlast the token before the call begins. Once it waits, its outcome counts.
+                if has_waited.get() || !is_expired(&outcome) {
+                    break outcome;
+                }
+            }
+        };
         let releasing = async {
             assert!(eventually(async || in_line().await == 2).await);
+            has_waited.set(true);
             tokio::time::sleep(Duration::from_secs(if revocation.is_empty() { 4 } else { 0 })).await;
             for (method, request) in &revocation {
-                anonymous.root().await.must(method, request.clone()).await;
+                as_root(&anonymous, method, request.clone()).await;
             }
-            anonymous.root().await.must("Lock/Unlock", key(str::from_utf8(fields(&held, 2)[0]).unwrap())).await;
+            as_root(&anonymous, "Lock/Unlock", key(str::from_utf8(fields(&held, 2)[0]).unwrap())).await;
         };
-        let (outcome, ()) = tokio::join!(alice.outcome("Lock/Lock", name("app/l")), releasing);
+        let (outcome, ()) = tokio::join!(locking, releasing);
         assert!(if revocation.is_empty() { outcome == OK } else { outcome.contains("permission denied") }, "{outcome}");
         let began = std::time::Instant::now();
         assert!(eventually(async || in_line().await == usize::from(revocation.is_empty())).await);

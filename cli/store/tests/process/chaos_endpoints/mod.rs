@@ -5,7 +5,7 @@ mod proxy;
 mod support;
 
 use fairlead_chaos_tests::cluster::process::{Config, PATIENT, Port, Target};
-use fairlead_chaos_tests::page::Page;
+use fairlead_etcd_client::pb::kv_client::KvClient;
 use fairlead_etcd_client::{Credentials, authpb, kv};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
@@ -126,17 +126,16 @@ async fn user_needs_rights_on_the_prefix_only_and_logs_in_again() {
     }
     let mut run = Run::held(&endpoint, &[&user, "--prefix=mine/"]);
     run.puts(20).await;
-    // The history need not show a rejection: a probe, which is not recorded, may meet it first and renew the token for all.
-    let rejected = async || {
-        let page = Page::of(&endpoint).await.unwrap();
-        page.sum_where("grpc_server_handled_total", &[("grpc_code", "Unauthenticated")])
-    };
-    let before = rejected().await;
+    let token = client.authenticate(&Credentials::new("tester", SECRET)).await.unwrap();
     // Invalidates the user's tokens.
     root.user_change_password("tester", SECRET).await.unwrap();
     run.puts(40).await;
     run.finish(0, &[]).await;
-    assert!(rejected().await > before);
+    // The history need not show this error: a write in flight is rejected for its auth revision, which renews the token too.
+    let mut stale = tonic::Request::new(kv::key("mine/"));
+    stale.metadata_mut().insert("token", token.parse().unwrap());
+    let channel = tonic::transport::Endpoint::from_shared(endpoint).unwrap().connect_lazy();
+    assert_eq!(KvClient::new(channel).range(stale).await.unwrap_err().message(), "etcdserver: invalid auth token");
     assert_eq!(contents(&root).await, (0, 0));
 }
 

@@ -14,7 +14,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::wire::{post, request};
 use crate::flags::Seen;
-use crate::node::{Node, eventually};
+use crate::node::{Node, eventually, ports};
 
 fn varint(bytes: &mut &[u8]) -> usize {
     let length = bytes.iter().position(|byte| byte & 0x80 == 0).unwrap() + 1;
@@ -103,7 +103,9 @@ impl Collector {
 
 /// A member that exports to the returned listener.
 async fn traced(args: &str, environment: &[(&str, &str)]) -> (Node, TcpListener) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    // A reserved port is still free when a test binds it again.
+    let [port] = ports();
+    let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
     let address = listener.local_addr().unwrap();
     let mut node = Node::new("http", "--unsafe-no-fsync --enable-distributed-tracing");
     node.add(&format!("--distributed-tracing-address={address} {args}"));

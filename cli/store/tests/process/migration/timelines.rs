@@ -163,12 +163,12 @@ async fn followers_notice_a_leader_that_archives_elsewhere() {
             server.client().move_leader(status.header.unwrap().member_id).await.unwrap();
         }
     }
-    let is_noticed = async || Page::of(&servers[1].url()).await.unwrap().sum("fairlead_archive_problems") > 0.0;
-    assert!(
-        eventually(is_noticed).await && servers[1].log().contains("has an outdated record"),
-        "{}",
-        servers[1].log()
-    );
+    // The metric alone could show an error from when this member led.
+    let is_noticed = async || {
+        servers[1].log().contains("has an outdated record")
+            && Page::of(&servers[1].url()).await.unwrap().sum("fairlead_archive_problems") > 0.0
+    };
+    assert!(eventually(is_noticed).await, "{}", servers[1].log());
 }
 
 #[tokio::test]

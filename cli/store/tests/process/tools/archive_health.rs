@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fairlead_etcd_client::kv;
 
-use super::{alone, archived, cluster, eventually, fairlead, finish, run, shell, start_all, stop, url};
+use super::{alone, archived, cluster, eventually, run, shell, start_all, stop, url};
 use crate::node::Node;
 
 const ARCHIVE: &str = "--data-dir=d --unsafe-no-fsync --archive-to=archive --archive-interval=100ms";
@@ -23,6 +23,18 @@ fn damage(node: &Node, file: &str) {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(node.path(file), bytes).unwrap();
+}
+
+/// Damages a segment that revision 3 needs, expects `doctor` to fail for that, and waits for the backup that follows.
+async fn fail_doctor_until_a_backup(node: &Node, segment: &str) {
+    // The backup ends the failure, and can be faster than the report. It needs this directory.
+    shell(node, "rm -r d/member/snap; touch d/member/snap").await;
+    damage(node, segment);
+    let report = run(node, &format!("doctor --endpoints={}", url(node.client_port)), 1, "cannot be restored").await;
+    assert!(report.contains("its checksum is wrong"), "{report}");
+    shell(node, "rm d/member/snap").await;
+    let has_backup = async || !files(node, "archive/*/backups/*-rev3.db").await.is_empty();
+    assert!(eventually(has_backup).await, "{}", node.log());
 }
 
 /// Whether the newest backup in `archive` is encrypted, once the member has written one since its start.
@@ -102,10 +114,7 @@ async fn the_doctor_finds_a_damaged_segment_and_a_backup_follows() {
     archived(&node, put(&node, "first").await).await;
     let segment = files(&node, "archive/*/changes/*-rev2.seg").await.remove(0);
     archived(&node, put(&node, "second").await).await;
-    damage(&node, &segment);
-    let report = finish(&mut fairlead(&node, &format!("doctor --endpoints={}", url(node.client_port)))).await;
-    assert!(report.status == Some(1) && report.stdout.contains("its checksum is wrong"), "{report:?}");
-    assert!(eventually(async || !files(&node, "archive/*/backups/*-rev3.db").await.is_empty()).await);
+    fail_doctor_until_a_backup(&node, &segment).await;
     run(&node, "snapshot extract archive newest.db", 0, "has revision 3 ").await;
 }
 
@@ -117,10 +126,8 @@ async fn damage_in_an_older_file_is_reported_after_a_restart_and_until_it_is_rep
     archived(&node, put(&node, "first").await).await;
     let segment = files(&node, "archive/*/changes/*-rev2.seg").await.remove(0);
     archived(&node, put(&node, "second").await).await;
+    fail_doctor_until_a_backup(&node, &segment).await;
     let doctor = format!("doctor --endpoints={}", url(node.client_port));
-    damage(&node, &segment);
-    run(&node, &doctor, 1, "its checksum is wrong").await;
-    assert!(eventually(async || !files(&node, "archive/*/backups/*-rev3.db").await.is_empty()).await);
     let is_warned = async |node: &Node, value| {
         archived(node, put(node, value).await).await;
         run(node, &doctor, 0, "archive").await.contains("its checksum is wrong")
@@ -137,7 +144,8 @@ async fn damage_in_an_older_file_is_reported_after_a_restart_and_until_it_is_rep
 #[tokio::test]
 async fn a_leader_that_has_lost_the_destination_hands_over_and_an_outage_for_all_changes_nothing() {
     let (shared, mut nodes) = (tempfile::tempdir().unwrap(), cluster::<3>());
-    let mount = format!("rm -rf archive; ln -s {} archive", shared.path().display());
+    // `archive` is replaced in one step, because an upload would create a directory if it were missing.
+    let mount = format!("ln -s {} link; mv -T link archive", shared.path().display());
     for node in &mut nodes {
         node.add(&format!("{ARCHIVE} --heartbeat-interval=100 --election-timeout=1000"));
         shell(node, &mount).await;
@@ -146,7 +154,7 @@ async fn a_leader_that_has_lost_the_destination_hands_over_and_an_outage_for_all
     archived(&nodes[0], put(&nodes[0], "before").await).await;
     let mut leads = Vec::new();
     for node in &nodes {
-        shell(node, "rm archive; touch archive").await;
+        shell(node, "touch file; mv -T file archive").await;
         let status = node.client().status().await.unwrap();
         leads.push(status.leader == status.header.unwrap().member_id);
     }

@@ -26,12 +26,15 @@ async fn an_emptied_founder_does_not_serve_an_empty_store_beside_its_backups() {
     for flags in ["--backup-dir=backups --backup-interval=1s", "--archive-to=archive --archive-interval=100ms"] {
         let mut node = Node::new("http", &format!("--data-dir=d --unsafe-no-fsync {flags}"));
         node.start().await;
-        put(&node, "saved").await;
-        if flags.contains("archive") {
-            archived(&node, 2).await;
-        } else {
-            assert!(eventually(async || shell(&node, "ls backups/*rev2.* || true").await.contains("rev2")).await);
-        }
+        let saved = async |node: &Node, revision| match flags.contains("archive") {
+            true => archived(node, revision).await,
+            // Until it is complete, the file's name goes on with `.part`.
+            false => {
+                let name = format!("-rev{revision}.db\n");
+                assert!(eventually(async || shell(node, "ls -R").await.contains(&name)).await);
+            }
+        };
+        saved(&node, put(&node, "saved").await).await;
         node.kill().await;
         shell(&node, "rm -r d").await;
         let refusal = node.fails_with("--log-outputs=stderr").await;
@@ -46,10 +49,11 @@ async fn an_emptied_founder_does_not_serve_an_empty_store_beside_its_backups() {
         .await;
         node.start().await;
         let revision = put(&node, "later").await;
-        assert!(eventually(async || shell(&node, "ls -R").await.contains(&format!("rev{revision}."))).await);
+        saved(&node, revision).await;
         node.kill().await;
         shell(&node, "rm -r d").await;
-        assert!(node.fails_with("--log-outputs=stderr").await.contains(&format!("has saved revision {revision}")));
+        let refusal = node.fails_with("--log-outputs=stderr").await;
+        assert!(refusal.contains(&format!("has saved revision {revision}")), "{refusal}");
         node.add("--initial-cluster-token=new");
         node.start().await;
     }

@@ -120,6 +120,7 @@ async fn a_small_disk_of_the_log_does_not_keep_backups_from_the_archive() {
     for batch in 0..40 {
         revision = put_batch(&node, batch).await.unwrap().header.unwrap().revision;
     }
-    let has_backup = async || shell(&node, "ls -R archive").await.contains(&format!("rev{revision}.db"));
+    // A backup's checksum has the same name, and is written first.
+    let has_backup = async || shell(&node, "ls archive/*/backups || true").await.contains(&format!("rev{revision}.db"));
     assert!(eventually(has_backup).await, "{}", node.log());
 }
