@@ -23,6 +23,9 @@ pub const IMPORT_LABEL: &str = "federation.fairlead.io/import";
 pub const SOURCE_CLUSTER_LABEL: &str = "multicluster.kubernetes.io/source-cluster";
 /// The ConfigMap in `kube-system` with the nodes of other clusters: by cluster, lines of `POD-CIDR ADDRESS [WIREGUARD-KEY]`.
 pub const ROUTES_CONFIG_MAP: &str = "fairlead-clusterset";
+/// Annotates a Node with the ports that its own programs use, and the host ports of its pods with their namespaces, as in
+/// `22/TCP 53/UDP 80/TCP@shop`.
+pub const USED_PORTS: &str = "fairlead.io/used-ports";
 /// Annotates a Node with its WireGuard public key.
 pub const WIREGUARD_KEY: &str = "fairlead.io/wireguard-public-key";
 /// Annotates a pod with the time at which its node stops it for good.

@@ -370,3 +370,34 @@ async fn without_a_pool_each_free_port_of_the_nodes_goes_to_one_service() {
     set_port(443);
     assert_eq!(settled().await, "b=2");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_service_gets_no_port_that_a_program_of_the_node_had_first() {
+    let cluster = Cluster::new();
+    let uses = |node: &str, ports: &str| {
+        cluster.edit::<Node>(node, |it| it.meta_mut().set_annotations([(fairlead_services::USED_PORTS, ports)]));
+    };
+    for n in [1, 2] {
+        let status = format!(
+            "addresses: [{{type: InternalIP, address: 192.0.2.{n}}}], conditions: [{{type: Ready, status: 'True'}}]"
+        );
+        cluster.create(parse::<Node>(&format!("{{metadata: {{name: n{n}}}, status: {{{status}}}}}")));
+        uses(&format!("n{n}"), if n == 1 { "22/TCP 80/TCP" } else { "80/TCP@other" });
+    }
+    let _running = start(&cluster, "--load-balancer-node-addresses");
+    let settled = async || {
+        cluster.advance(5).await;
+        shown(&cluster).replace("192.0.2.", "")
+    };
+    create(&cluster, "a", "");
+    assert_eq!(settled().await, "a=");
+    assert!(cluster.events().iter().any(|event| event.contains("port 80/TCP is used by a program of the node n1")));
+    uses("n2", "80/UDP 8080/TCP 80/TCP@default");
+    assert_eq!(settled().await, "a=2");
+    uses("n2", "80/TCP");
+    assert_eq!(settled().await, "a=2", "a program that comes later evicts no Service");
+    let slice = "{metadata: {name: a, labels: {kubernetes.io/service-name: a}}, addressType: IPv4,
+        endpoints: [{nodeName: n1, addresses: [192.0.2.1]}]}";
+    cluster.create(parse::<EndpointSlice>(slice));
+    assert_eq!(settled().await, "a=1,2", "the program is its own pod");
+}

@@ -19,6 +19,7 @@ mod reset;
 mod rights;
 mod routing;
 mod status;
+mod used_ports;
 mod wireguard;
 
 use std::net::Ipv4Addr;

@@ -1,6 +1,6 @@
 //! Starts the parts of a node's network, and collects their state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -8,7 +8,7 @@ use fairlead_client::controller::Context;
 use fairlead_client::rest::Client;
 use fairlead_cni::netlink::{Netlink, sysctl};
 use fairlead_cni::{Attachment, BRIDGE_PREFIX, Error, PodRules, ROUTED_PREFIX, Result, Sandbox};
-use fairlead_nft::{Interface, delete_table, text};
+use fairlead_nft::{Interface, Table, delete_table, text};
 use fairlead_policy_rules::Enforcer;
 use fairlead_proxy::Proxy;
 use fairlead_typed::discovery_v1::EndpointSlice;
@@ -42,6 +42,8 @@ pub struct Network {
     health: watch::Sender<Health>,
     data_plane: Supervisor,
     reachability: Reachability,
+    /// The nodes that routes lead to; `None` until all are known.
+    gateways: watch::Sender<Option<BTreeSet<Ipv4Addr>>>,
     _claim: Claim,
 }
 
@@ -119,6 +121,7 @@ impl Network {
             health,
             data_plane,
             reachability: Reachability::default(),
+            gateways: watch::Sender::default(),
             _claim,
         })
     }
@@ -181,6 +184,7 @@ impl Network {
             key: key.as_ref(),
             settings: &self.settings,
             address: &self.address,
+            gateways: &self.gateways,
             mtu: self.mtu,
             problems: &problems,
         };
@@ -197,6 +201,7 @@ impl Network {
                 self.run_data_plane(probes, &problems),
                 checks::pod_cidrs(context.informer(), &self.attachment, sandboxes, &problems),
                 follow(self.gate.problems.subscribe(), |reported| problems.set("pods", reported)),
+                crate::used_ports::publish(&context, sandboxes, &problems),
                 self.check_health(),
             );
         };
@@ -249,7 +254,13 @@ impl Network {
             Backend::Bgp => Some(text!("ip daddr != ", cluster, " tcp dport ", BGP_PORT)),
             Backend::HostGateway | Backend::None => None,
         };
-        let mut rules = PodRules::new(cluster, self.settings.masquerade, reserved);
+        let tunnel = reserved.clone().filter(|_| matches!(self.settings.backend, Backend::Vxlan | Backend::Ipip));
+        let (mut rules, mut gateways) =
+            (PodRules::new(cluster, self.settings.masquerade, reserved), self.gateways.subscribe());
+        // An earlier process's routes hold until the Nodes are known.
+        if let Some((tunnel, routes)) = tunnel.as_ref().zip(fairlead_overlay::kernel_routes().await.ok()) {
+            rules.admit_senders(tunnel, routes.into_values().collect());
+        }
         while let Err(error) = rules.ensure().await {
             problems.set("nftables", [format!("Services, NetworkPolicy and masquerade do not work: {error}")]);
             if self.settings.policy {
@@ -259,8 +270,11 @@ impl Network {
         }
         let keep_rules = async {
             loop {
+                if let Some((tunnel, nodes)) = tunnel.as_ref().zip(gateways.borrow_and_update().clone()) {
+                    rules.admit_senders(tunnel, nodes);
+                }
                 problems.set("nftables", rules.ensure().await.err());
-                tokio::time::sleep(CHECK_INTERVAL).await;
+                drop(tokio::time::timeout(CHECK_INTERVAL, gateways.changed()).await);
             }
         };
         let (proxy, announce) =
@@ -296,6 +310,11 @@ impl Network {
 
     async fn run_policy(&self, context: &Context, problems: &Problems<'_>, sandboxes: impl Fn() -> Vec<Sandbox>) {
         if !self.settings.policy {
+            // To the guard, a missing table is a flush, and an empty one the end of all policies.
+            while fairlead_nft::exists(fairlead_policy_rules::GUARD_TABLE) {
+                problems.set("policy", Table::new(fairlead_policy_rules::TABLE).commit().await.err());
+                tokio::time::sleep(CHECK_INTERVAL).await;
+            }
             return problems.retry("policy", || delete_table(fairlead_policy_rules::TABLE)).await;
         }
         while let Some(Err(error)) = (self.attachment == Attachment::Bridge).then(filter_bridges) {

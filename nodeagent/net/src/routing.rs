@@ -1,6 +1,6 @@
 //! Keeps the routes to other nodes' pods equal to the Nodes, or to what BGP has learned.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use fairlead_bgp::{Prefix, Table};
@@ -36,6 +36,8 @@ pub(crate) struct Routing<'a> {
     pub(crate) settings: &'a Settings,
     /// Follows the Node, whose address is where the other nodes send to.
     pub(crate) address: &'a watch::Sender<Ipv4Addr>,
+    /// Where the addresses of the nodes that have a route are reported.
+    pub(crate) gateways: &'a watch::Sender<Option<BTreeSet<Ipv4Addr>>>,
     pub(crate) mtu: u32,
     pub(crate) path: Path,
     /// With WireGuard: where this node's public key is reported.
@@ -146,6 +148,8 @@ impl Routing<'_> {
                     routes.extend(remote.iter().map(|node| (node.pods, node.address)));
                 }
                 others.extend(remote);
+                let gateways = Some(routes.values().copied().collect());
+                self.gateways.send_if_modified(|old| std::mem::replace(old, gateways) != *old);
                 let mut applied = overlay.apply(&routes, is_complete).await;
                 if let Some(published) = self.key.filter(|_| applied.is_ok()) {
                     match wireguard::configure(&crate::wireguard::peers(&others)).await {

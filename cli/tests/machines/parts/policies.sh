@@ -62,6 +62,37 @@ on 1 'kubectl exec client -- busybox nslookup two.default.svc.cluster.local' >/d
 policy out "podSelector: {matchLabels: {app: client}}, policyTypes: [Egress], egress: [{to: [$TRAEFIK], ports: [{port: 8000}]}]"
 for machine in 1 3; do eventually from_client $machine; done
 
+step 'a flush of nftables opens no pod while its agent is stopped'
+policy in 'podSelector: {}, ingress: [{from: [{podSelector: {matchLabels: {app: three}}}]}]'
+address=$(on 1 'kubectl get pod two -o jsonpath={.status.podIP}')
+from_three() { on 1 "kubectl exec three -- busybox timeout 2 wget -qO- http://$address"; }
+eventually times_out on 1 "curl -s -m 1 http://$address"
+eventually on 2 'nft list table inet fairlead-policy-guard'
+stop 2
+on 2 'nft flush ruleset'
+times_out on 1 "curl -s -m 2 http://$address"
+! responds two 200 2 2>/dev/null || fail "the pod's own ingress has reached it"
+start_node 2 "$(manual cluster/setup.md 'fairlead agent')"
+eventually from_three
+
+step 'the tunnel admits only nodes'
+boot 4
+on 4 "ip link add tunnel type vxlan id 1 remote 10.0.0.1 dstport 8472; ip address add 10.42.9.0/16 dev tunnel; ip link set tunnel up"
+for chain in before:-1 after:1; do
+    on 1 "nft 'add table inet count; add chain inet count ${chain%:*} { type filter hook input priority ${chain#*:}; }
+        add rule inet count ${chain%:*} ip saddr 10.0.0.4 counter'"
+done
+on 4 'curl -s -m 2 http://10.42.0.1 || true'
+on 1 'nft list chain inet count before' | grep 'packets [1-9]' >/dev/null
+on 1 'nft list chain inet count after' | grep -F 'packets 0 ' >/dev/null
+
+step "a LoadBalancer Service leaves a node's own program its port"
+on 1 'mkdir -p www; echo of-the-node >www/index.html; busybox httpd -p 7001 -h www'
+eventually on 1 'kubectl get node n1 -o yaml | grep 7001/TCP'
+on 1 'kubectl expose pod client --name=taker --type=LoadBalancer --port=7001 --target-port=80' >/dev/null
+eventually prints 1 "kubectl get service taker -o jsonpath='{..ingress[*].ip}' | tr ' ' '\n' | sort" '10.0.0.2 10.0.0.3'
+prints 3 'curl -fsS -m 5 http://10.0.0.1:7001' of-the-node
+
 step 'a claim of local-path, an unmasked /proc and a bandwidth annotation'
 apply <<END
 {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data}, spec: {storageClassName: local-path, accessModes: [ReadWriteOnce],

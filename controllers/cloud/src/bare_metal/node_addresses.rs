@@ -11,7 +11,7 @@ use fairlead_client::cache::Key;
 use fairlead_client::controller::{Controller, Writer};
 use fairlead_client::typed::{Cached, Delta, Lister};
 use fairlead_client::workqueue::Queue;
-use fairlead_services::{service_of, slices_of};
+use fairlead_services::{USED_PORTS, service_of, slices_of};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{LoadBalancerIngress, LoadBalancerStatus, Node, PortStatus, Service};
 use fairlead_typed::discovery_v1::EndpointSlice;
@@ -56,6 +56,32 @@ fn status(addresses: &[String], ports: &[Port<'_>]) -> LoadBalancerStatus {
     LoadBalancerStatus::default().with_ingress(addresses.iter().map(entry))
 }
 
+/// One of `ports` that a program of the node has, or another namespace's pod. It does not count if the Service had it there first, or if it leads to that node's
+/// own address, as to a pod with `hostNetwork`.
+fn used_on<'a>(
+    node: &Node,
+    service: &Service,
+    ports: &[Port<'a>],
+    slices: &[Cached<EndpointSlice>],
+) -> Option<Port<'a>> {
+    let used = node.annotation(USED_PORTS)?;
+    let is_own = |address: &str| node.status().addresses().iter().any(|it| it.address() == address);
+    let is_served = service.status().load_balancer().ingress().iter().any(|it| is_own(it.ip()));
+    let is_taken = |port: &Port<'_>| {
+        let word = format!("{}/{}", port.1, port.0);
+        let is_foreign =
+            |it: &str| it.split_once('@').map_or(it == word, |(it, of)| it == word && of != service.namespace());
+        used.split(' ').any(is_foreign) && !(is_served && claimed(service).any(|it| it == *port))
+    };
+    let mut endpoints = slices.iter().flat_map(|slice| slice.endpoints()).flat_map(|it| it.addresses());
+    ports.iter().copied().find(is_taken).filter(|_| !endpoints.any(is_own))
+}
+
+fn unavailable((protocol, port): Port<'_>, holder: &str) -> Error {
+    let message = format!("port {port}/{protocol} is used by {holder}; choose another, or set --load-balancer-pool");
+    Error::Rejected { reason: "PortUnavailable", message }
+}
+
 impl NodeAddresses {
     pub(super) fn new(controller: &mut Controller<Key>) -> NodeAddresses {
         let services = controller.lister::<Service>();
@@ -71,23 +97,33 @@ impl NodeAddresses {
         });
         let nodes = controller.watch::<Node>(move |delta, queue| {
             if let Delta::Updated { old, new } = &delta
-                && (old.is_ready(), old.label(ENABLE_LABEL)) != (new.is_ready(), new.label(ENABLE_LABEL))
+                && (old.is_ready(), old.label(ENABLE_LABEL), old.annotation(USED_PORTS))
+                    != (new.is_ready(), new.label(ENABLE_LABEL), new.annotation(USED_PORTS))
             {
                 wake_too(queue);
             }
         });
         let slices = controller.watch::<EndpointSlice>(move |delta, queue| {
             let keys = delta.states().filter_map(|slice| service_of(slice));
-            keys.filter(|key| by_key.get(key).is_some_and(|it| is_local(&it))).for_each(|key| queue.add(key));
+            let is_affected = |it: Cached<Service>| is_local(&it) || is_load_balancer(&it);
+            keys.filter(|key| by_key.get(key).is_some_and(is_affected)).for_each(|key| queue.add(key));
         });
         NodeAddresses { services, nodes, slices }
     }
 
     /// External addresses come first. The internal ones are needed too, since a cloud's NAT delivers to those.
-    fn addresses(&self, service: &Service) -> Result<Vec<String>, Error> {
+    fn addresses(&self, service: &Service, ports: &[Port<'_>]) -> Result<Vec<String>, Error> {
         let (mut nodes, slices) = (self.nodes.list(), slices_of(&self.slices, &Key::of(service)));
         let is_selective = nodes.iter().any(|node| node.label(ENABLE_LABEL).is_some());
         nodes.retain(|node| is_backend(node) && (!is_selective || node.label(ENABLE_LABEL) == Some("true")));
+        let taken = nodes
+            .extract_if(.., |node| used_on(node, service, ports, &slices).is_some())
+            .min_by_key(|node| Key::of(node));
+        if let Some(node) = taken.filter(|_| nodes.is_empty())
+            && let Some(port) = used_on(&node, service, ports, &slices)
+        {
+            return Err(unavailable(port, &format!("a program of the node {}", node.name())));
+        }
         let endpoints = slices.iter().flat_map(|slice| slice.endpoints());
         let hosts: BTreeSet<_> =
             endpoints.filter(|it| it.conditions().ready() != Some(false)).filter_map(|it| it.node_name()).collect();
@@ -147,28 +183,31 @@ impl LoadBalancers for NodeAddresses {
         {
             return Ok(current.clone());
         }
-        let (addresses, ports) = (self.addresses(service)?, Vec::from_iter(wanted(service)));
+        let ports = Vec::from_iter(wanted(service));
+        if let Some(error) = ports.iter().find_map(|port| Some(unavailable(*port, &self.holder(service, *port)?))) {
+            return Err(error);
+        }
+        let addresses = self.addresses(service, &ports)?;
         if addresses.is_empty() {
             let message = "no usable node has the requested address or family; others need --load-balancer-pool";
             return Err(Error::Rejected { reason: "NoNodeAddress", message: message.into() });
         }
-        let mut conflict = ports.iter().find_map(|port| Some((*port, self.holder(service, *port)?)));
         let new =
             Vec::from_iter(wanted(service).filter(|port| port.0 == "TCP" && !claimed(service).any(|it| it == *port)));
-        if conflict.is_none() && !new.is_empty() {
-            let mut users = ingress_ports::read(writer.client(), &addresses).await?;
-            conflict = new.into_iter().find_map(|port| Some((port, users.remove(&port.1)?)));
+        if !new.is_empty() {
+            let users = ingress_ports::read(writer.client(), &addresses).await?;
+            if let Some(error) = new.into_iter().find_map(|port| Some(unavailable(port, users.get(&port.1)?))) {
+                return Err(error);
+            }
         }
-        let Some(((protocol, port), holder)) = conflict else { return Ok(status(&addresses, &ports)) };
-        let message =
-            format!("port {port}/{protocol} is used by {holder}; choose another, or set --load-balancer-pool");
-        Err(Error::Rejected { reason: "PortUnavailable", message })
+        Ok(status(&addresses, &ports))
     }
 
     async fn retained(&self, service: &Service, _: &Writer) -> Result<LoadBalancerStatus, Error> {
         let ports = claimed(service)
             .filter(|port| wanted(service).any(|it| it == *port) && self.holder(service, *port).is_none());
-        Ok(status(&self.addresses(service).unwrap_or_default(), &Vec::from_iter(ports)))
+        let ports = Vec::from_iter(ports);
+        Ok(status(&self.addresses(service, &ports).unwrap_or_default(), &ports))
     }
 
     async fn delete(&self, _: &Service, _: &Writer) -> Result<(), Error> {

@@ -1,8 +1,9 @@
 //! The pod network's nftables rules: source checks, outbound masquerade and host ports.
 
-use std::net::IpAddr;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
 
-use fairlead_nft::{Family, Interface, Item, Name, Protocol, Ruleset, Table, Text, conntrack, text};
+use fairlead_nft::{Family, Guard, Interface, Item, Name, Protocol, Ruleset, Table, Text, conntrack, text};
 use ipnet::Ipv4Net;
 
 use crate::netlink::sysctl;
@@ -30,7 +31,10 @@ pub struct HostPort {
 /// Drops pods' router advertisements and redirects, and routed pods' packets with another's source address. Masquerades packets
 /// that leave the cluster.
 #[derive(Debug)]
-pub struct PodRules(Table);
+pub struct PodRules {
+    table: Table,
+    senders: BTreeSet<Ipv4Addr>,
+}
 
 impl PodRules {
     /// `reserved` matches the nodes' own tunnel or routing traffic, which no pod may send: it would pass for a node's.
@@ -71,13 +75,28 @@ impl PodRules {
                 vec![rule],
             ));
         }
-        PodRules(table)
+        PodRules { table, senders: BTreeSet::new() }
+    }
+
+    /// Drops the packets that match `tunnel` unless they are from one of `nodes`. A tunnel would deliver them with any inner source.
+    pub fn admit_senders(&mut self, tunnel: &Text, nodes: BTreeSet<Ipv4Addr>) {
+        let set = Name::new("tunnel-peers");
+        self.table.add(Item::set(&set, text!("type ipv4_addr")));
+        let rule = text!(tunnel, " ip saddr != @", set, " drop");
+        self.table.add(Item::base_chain(
+            &Name::new("guard-tunnel"),
+            text!("type filter hook input priority 0"),
+            vec![rule],
+        ));
+        self.senders.difference(&nodes).for_each(|gone| self.table.remove(&Item::element(&set, text!(gone))));
+        nodes.difference(&self.senders).for_each(|new| self.table.add(Item::element(&set, text!(new))));
+        self.senders = nodes;
     }
 
     /// Writes the rules unless the kernel has them.
     pub async fn ensure(&mut self) -> Result<()> {
-        self.0.verify().await;
-        self.0.commit().await.map(drop).during("write the rules for masquerade and source checks")
+        self.table.verify().await;
+        self.table.commit().await.map(drop).during("write the rules for masquerade and source checks")
     }
 }
 
@@ -156,6 +175,14 @@ fn loopback_guard() -> Item {
     let rules = interfaces
         .flat_map(|pods| ["saddr", "daddr"].map(|end| text!("iifname ", pods, " ip ", end, " 127.0.0.0/8 drop")));
     Item::base_chain(&Name::new("guard-loopback"), text!("type filter hook prerouting priority -300"), rules.collect())
+}
+
+/// A copy of the rules that keep pods from the node's loopback addresses, which survives a flush as `route_localnet` does.
+pub fn guard_loopback() -> Guard {
+    let (mut rules, chain) = (Ruleset::default(), loopback_guard());
+    let name = chain.name().clone();
+    rules.add(chain);
+    Guard { name: "fairlead-loopback-guard", rules, follows: HOST_PORTS_TABLE, chain: name }
 }
 
 fn ruleset(sandboxes: &[Sandbox]) -> Ruleset {

@@ -68,6 +68,22 @@ pub(crate) fn is_missing(socket: &Socket, table: &str) -> bool {
     found.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
 }
 
+pub(crate) fn has_table(socket: &Socket, table: &str) -> bool {
+    socket.request((GET_TABLE, ACK, INET), &string(TABLE, table), |_| ControlFlow::Continue(())).is_ok()
+}
+
+/// `None` if the table does not exist, or was replaced meanwhile.
+pub(crate) fn has_chain(socket: &Socket, table: &str, chain: &Name) -> Option<bool> {
+    let filter = [string(TABLE, table), string(CHAIN_NAME, chain.as_str())].concat();
+    let find = || socket.request((GET_CHAIN, ACK, INET), &filter, |_| ControlFlow::Continue(()));
+    let is_absent = || find().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+    if find().is_ok() {
+        return Some(true);
+    }
+    // The same error stands for a missing table.
+    (has_table(socket, table) && is_absent() && has_table(socket, table)).then_some(false)
+}
+
 /// `None` if the table does not exist, is dormant, or has a name in it that we cannot have written.
 pub(crate) fn read(table: &str) -> io::Result<Option<Inventory>> {
     let (socket, filter) = (Socket::open()?, string(TABLE, table));

@@ -7,15 +7,18 @@
 pub mod addresses;
 pub mod conntrack;
 pub mod firewall;
+mod guard;
 mod inventory;
 #[cfg(any(test, feature = "lab"))]
 pub mod lab;
 pub mod netlink;
 mod ruleset;
 mod script;
+pub mod sockets;
 mod table;
 mod text;
 
+pub use guard::{Guard, exists};
 pub use ruleset::{Item, Ruleset};
 pub use table::{Commit, Error, Table, delete_table};
 pub use text::{Family, Interface, Name, Protocol, Text, Token};
@@ -24,7 +27,7 @@ pub use text::{Family, Interface, Name, Protocol, Text, Token};
 #[cfg(any(test, fuzzing))]
 pub fn fuzz_netlink(bytes: &[u8]) {
     for (_, payload) in netlink::messages(bytes) {
-        let _ = (conntrack::parse(payload), addresses::parse(payload));
+        let _ = (conntrack::parse(payload), addresses::parse(payload), sockets::parse(payload));
     }
 }
 

@@ -36,7 +36,7 @@ impl Socket {
         Socket::of(None)
     }
 
-    fn of(protocol: Option<rustix::net::Protocol>) -> io::Result<Socket> {
+    pub(crate) fn of(protocol: Option<rustix::net::Protocol>) -> io::Result<Socket> {
         let socket = rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, protocol)?;
         set_socket_timeout(&socket, Timeout::Recv, Some(TIMEOUT))?;
         Ok(Socket(socket))
@@ -53,7 +53,7 @@ impl Socket {
         self.exchange((kind, flags, [family, 0, 0, 0]), attributes, each)
     }
 
-    fn exchange(
+    pub(crate) fn exchange(
         &self,
         (kind, flags, header): (u16, u16, [u8; 4]),
         attributes: &[u8],

@@ -22,7 +22,7 @@ use ipnet::IpNet;
 use crate::check::{Check, Direction};
 use crate::pods::{self, Holders, Leases};
 use crate::ranges::{self, Range};
-use crate::{Config, hooks, proxy};
+use crate::{Config, guard, hooks, proxy};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Caches {
@@ -102,6 +102,7 @@ pub(crate) fn compile(config: &Config, proxy_ports: Option<[u16; 2]>, leases: &L
     compiler.add_nodes();
     let has_isolated_pods = !compiler.out.isolated.is_empty();
     hooks::add(&mut compiler.out.ruleset, config, has_isolated_pods);
+    guard::add_marks(&mut compiler.out.ruleset, has_isolated_pods);
     compiler.out
 }
 

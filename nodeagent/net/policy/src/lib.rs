@@ -1,13 +1,14 @@
 //! NetworkPolicy: keeps the nftables table `inet fairlead-policy` equal to the policies that select this node's pods.
 //!
 //! A pod that a policy selects is never open. The [`Gate`] holds a new pod's link until its rules are in the kernel, an unknown
-//! address on a pod interface is dropped, the rules outlive the process, and the [`Enforcer`] replaces them only from complete
-//! caches. `docs/cluster/network-policy.md` describes the behaviour.
+//! address on a pod interface is dropped, the rules outlive the process, the [`Enforcer`] replaces them only from complete
+//! caches, and the [`guard`] drops the pods' packets after a flush. `docs/cluster/network-policy.md` describes the behaviour.
 
 mod check;
 mod compile;
 mod enforcer;
 mod gate;
+mod guard;
 mod hooks;
 mod pods;
 mod proxy;
@@ -19,6 +20,7 @@ use fairlead_nft::Interface;
 
 pub use enforcer::{Enforcer, Summary};
 pub use gate::{Error, Gate};
+pub use guard::{GUARD_TABLE, guard};
 
 /// The name of the table in the `inet` family.
 pub const TABLE: &str = "fairlead-policy";

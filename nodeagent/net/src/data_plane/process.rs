@@ -10,7 +10,8 @@ use fairlead_balancer::Failover;
 use fairlead_client::controller::Context;
 use fairlead_client::rest::{self, Client, Options, chain};
 use fairlead_cni::netlink::{LOOPBACK, Netlink};
-use fairlead_cni::{During as _, Result};
+use fairlead_cni::{BRIDGE_PREFIX, During as _, ROUTED_PREFIX, Result};
+use fairlead_nft::Interface;
 use fairlead_overlay::Relay;
 use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::core_v1::{Node, Service};
@@ -78,7 +79,7 @@ pub async fn run(spec: &Spec, log_error: Option<String>, shutdown: CancellationT
         let relay = shutdown.run_until_cancelled(run_relay(spec, &problems));
         tokio::select! {
             _ = async { tokio::join!(run_dns(spec, &context, &reachability, &problems), relay, shutdown.cancelled()) } => {}
-            _ = async { tokio::join!(accept, follow_certificate(spec, &client)) } => {}
+            _ = async { tokio::join!(accept, follow_certificate(spec, &client), run_guards()) } => {}
         }
     };
     tokio::join!(run_ingress(spec, &context, &reachability, &problems), exclusive, probe);
@@ -191,6 +192,13 @@ async fn follow_certificate(spec: &Spec, client: &Client) {
         }
         sleep(CHECK_INTERVAL).await;
     }
+}
+
+/// Holds the tables that keep pods closed after a flush of nftables, also while the agent is down.
+async fn run_guards() {
+    let interfaces = Vec::from_iter([ROUTED_PREFIX, BRIDGE_PREFIX].into_iter().filter_map(Interface::prefix));
+    let (policies, loopback) = (fairlead_policy_rules::guard(&interfaces), fairlead_cni::guard_loopback());
+    tokio::join!(policies.run(), loopback.run());
 }
 
 async fn run_relay(spec: &Spec, problems: &Problems<'_>) {

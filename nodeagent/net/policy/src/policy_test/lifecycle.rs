@@ -213,6 +213,44 @@ async fn flushed_rules_come_back_and_a_deleted_pod_is_closed() {
 }
 
 #[tokio::test]
+async fn a_flush_without_an_agent_opens_no_pod_and_closes_only_a_node_that_isolates_one() {
+    fairlead_nft::skip_without_root!();
+    let lab = Lab::new();
+    lab.cluster.create(parse::<NetworkPolicy>(POLICY));
+    let sandboxes = [lab.pod("db", SERVER, true)];
+    // Another program's marks, of which one has a bit of ours, are as they were afterwards.
+    lab.node.shell(
+        "nft 'add table inet other; add chain inet other before { type filter hook prerouting priority 0; }
+        add rule inet other before meta mark set 0x01000007; add chain inet other after { type filter hook postrouting priority 0; }
+        add rule inet other after meta mark != { 0, 0x01000007 } drop'",
+    );
+    let guard = crate::guard(&[Interface::prefix("pod").unwrap()]);
+    let has_guard = async || fairlead_nft::exists(crate::GUARD_TABLE);
+    let steps = async {
+        for damage in ["flush ruleset", "flush table inet fairlead-policy", "delete table inet fairlead-policy"] {
+            let mut agent = lab.start(&sandboxes);
+            agent.synced().await;
+            eventually("the guard exists", has_guard).await;
+            assert!(lab.is_guarded().await);
+            drop(agent);
+            lab.node.shell(&format!("nft {damage}"));
+            tokio::time::sleep(MOMENT * 4).await;
+            assert!(is_dropped(&lab.outside, Tcp, 0, "100.64.0.2:80").await, "{damage}");
+            assert!(is_dropped(&lab.server, Tcp, 0, "203.0.113.7:80").await, "{damage}");
+            assert!(reaches(&lab.node, Tcp, 0, "100.64.0.2:80").await, "probes go on");
+        }
+        let _agent = lab.start(&sandboxes);
+        lab.cluster.force_delete::<NetworkPolicy>("guard");
+        eventually("the guard is gone", async || !has_guard().await).await;
+        assert!(reaches(&lab.outside, Tcp, 0, "100.64.0.2:80").await);
+    };
+    tokio::select! {
+        () = steps => {}
+        never = guard.run() => match never {},
+    }
+}
+
+#[tokio::test]
 async fn pods_on_one_bridge_are_filtered_and_static_pods_have_their_mirrors_policies() {
     fairlead_nft::skip_without_root!();
     let lab = Lab::new();

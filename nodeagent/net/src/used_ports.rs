@@ -1,0 +1,146 @@
+//! Publishes the ports of the node's own programs on its Node, so that no load balancer on its addresses takes their traffic.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use fairlead_api::object::Map;
+use fairlead_client::controller::Context;
+use fairlead_client::rest::{Patch, chain};
+use fairlead_client::typed::resource;
+use fairlead_cni::Sandbox;
+use fairlead_nft::Protocol;
+use fairlead_nft::sockets::{self, Listener};
+use fairlead_services::{INGRESS_MARK, USED_PORTS};
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::Node;
+use tokio::time::{Instant, sleep};
+
+use crate::problems::{CHECK_INTERVAL, Problems};
+
+/// A program keeps its port for this long, so that a waiting Service does not get it during a restart or a reboot.
+const KEPT_FOR: Duration = Duration::from_secs(600);
+/// From here on, UDP sockets without a peer are mostly those of clients.
+const EPHEMERAL_MIN: u16 = 32_768;
+/// So that the annotation stays within the limit of a Node.
+const PORTS_MAX: usize = 2_048;
+
+/// A word of the annotation.
+type Port = String;
+
+/// Loopback and link-local addresses are never a load balancer's.
+fn is_exposed(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(address) => !address.is_loopback() && !address.is_link_local(),
+        IpAddr::V6(address) => !address.is_loopback() && !address.is_unicast_link_local(),
+    }
+}
+
+/// Each port that is open now, with the time for which it is kept afterwards.
+fn open_ports() -> std::io::Result<Vec<(Port, Duration)>> {
+    let mut all = Vec::new();
+    for (protocol, name) in [(Protocol::Tcp, "TCP"), (Protocol::Udp, "UDP")] {
+        let counts = |it: &Listener| {
+            is_exposed(it.address.ip()) && (protocol == Protocol::Tcp || it.address.port() < EPHEMERAL_MIN)
+        };
+        // Our ingress closes a port only when no route needs it.
+        let entry = |it: Listener| {
+            (format!("{}/{name}", it.address.port()), if it.mark == INGRESS_MARK { Duration::ZERO } else { KEPT_FOR })
+        };
+        all.extend(sockets::listeners(protocol)?.into_iter().filter(counts).map(entry));
+    }
+    Ok(all)
+}
+
+/// The host ports of pods, each with its namespace.
+fn host_ports(sandbox: &Sandbox) -> impl Iterator<Item = (Port, Duration)> {
+    let exposed = sandbox.host_ports.iter().filter(|it| it.host_ip.is_none_or(is_exposed));
+    exposed.map(|it| {
+        (format!("{}/{}@{}", it.host_port, it.protocol.to_string().to_uppercase(), sandbox.namespace), KEPT_FOR)
+    })
+}
+
+/// When each port of the annotation is given up.
+#[derive(Default)]
+struct Memory(BTreeMap<Port, Instant>);
+
+impl Memory {
+    /// The next value of the annotation. A port that has been removed from it by hand stays away unless it is open.
+    fn next(&mut self, published: &str, open: Vec<(Port, Duration)>) -> String {
+        let (now, earlier) = (Instant::now(), std::mem::take(&mut self.0));
+        let until = |port: &str| earlier.get(port).copied().unwrap_or(now + KEPT_FOR);
+        let kept = published.split_whitespace().map(|port| (port.to_owned(), until(port)));
+        self.0.extend(kept.filter(|(_, until)| now < *until));
+        self.0.extend(open.into_iter().map(|(port, kept_for)| (port, now + kept_for)));
+        let words = Vec::from_iter(self.0.keys().take(PORTS_MAX).cloned());
+        // The informer may show the old value once more.
+        for (port, until) in earlier.into_iter().filter(|(_, until)| now < *until + KEPT_FOR) {
+            self.0.entry(port).or_insert(until);
+        }
+        words.join(" ")
+    }
+}
+
+/// Never returns.
+pub(crate) async fn publish(context: &Context, sandboxes: impl Fn() -> Vec<Sandbox>, problems: &Problems<'_>) {
+    let (nodes, mut memory) = (context.informer::<Node>(), Memory::default());
+    let api = context.client().api(&resource::<Node>()).subresource("status");
+    nodes.synced().await;
+    loop {
+        let Some(node) = nodes.lister().named("", problems.node) else {
+            sleep(CHECK_INTERVAL / 30).await;
+            continue;
+        };
+        let update = async {
+            let open = fairlead_task::spawn_blocking(open_ports).await.map_err(std::io::Error::from).flatten();
+            let published = node.annotation(USED_PORTS).unwrap_or_default();
+            let mut open = open.map_err(|error| error.to_string())?;
+            open.extend(sandboxes().iter().flat_map(host_ports));
+            let ports = memory.next(published, open);
+            if ports != published {
+                let mut patch = Map::new();
+                patch.map_entry("metadata").map_entry("annotations").insert(USED_PORTS, ports);
+                api.patch(problems.node, &Patch::Merge(patch)).await.map_err(|error| chain(&error))?;
+            }
+            Ok::<_, String>(())
+        };
+        problems.set(
+            "used ports",
+            update.await.err().map(|error| format!("cannot publish the ports of this node's programs: {error}")),
+        );
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, UdpSocket};
+
+    use super::*;
+
+    #[test]
+    fn only_ports_that_others_can_reach_are_found() {
+        fairlead_nft::skip_without_root!();
+        let _node = fairlead_nft::lab::Namespace::enter();
+        let _tcp =
+            ["0.0.0.0:7001", "[::]:7002", "127.0.0.1:7003", "[::1]:7004"].map(|it| TcpListener::bind(it).unwrap());
+        let udp = ["0.0.0.0:7005", "0.0.0.0:40000", "0.0.0.0:7006"].map(|it| UdpSocket::bind(it).unwrap());
+        udp[2].connect("127.0.0.1:9").unwrap();
+        assert_eq!(Memory::default().next("", open_ports().unwrap()), "7001/TCP 7002/TCP 7005/UDP");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_port_outlasts_a_restart_unless_it_is_the_ingresss_or_is_removed_by_hand() {
+        let mut memory = Memory::default();
+        let open = vec![("80/TCP".to_owned(), Duration::ZERO), ("7001/TCP".to_owned(), KEPT_FOR)];
+        let first = memory.next("53/UDP", open);
+        assert_eq!(first, "53/UDP 7001/TCP 80/TCP");
+        tokio::time::advance(KEPT_FOR / 2).await;
+        for _ in 0..2 {
+            assert_eq!(memory.next(&first, Vec::new()), "53/UDP 7001/TCP");
+        }
+        assert_eq!(memory.next("7001/TCP", Vec::new()), "7001/TCP");
+        tokio::time::advance(KEPT_FOR / 2).await;
+        assert_eq!(memory.next("7001/TCP", Vec::new()), "");
+    }
+}
