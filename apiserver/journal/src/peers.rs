@@ -178,10 +178,14 @@ impl Peers {
         is_known() || self.refresh().await.is_ok() && is_known()
     }
 
-    /// The merged entries of all other apiservers, with a gap for each that does not respond.
-    pub(crate) async fn read(&self, query: &Query) -> Page {
+    /// The merged entries of all other apiservers, with a gap for each that does not respond. Those with such a gap
+    /// among the `earlier` ones are not waited for again.
+    pub(crate) async fn read(&self, query: &Query, earlier: &[Gap]) -> Page {
         let (mut merged, known, deadline) = (Page::default(), lock(&self.known).clone(), Instant::now() + READ_TIMEOUT);
-        let others = known.iter().filter(|peer| peer.id != self.journal.id);
+        let is_silent = |peer: &Peer| {
+            earlier.iter().any(|gap| gap.reason == GapReason::Unreachable && gap.apiserver == peer.address.to_string())
+        };
+        let others = known.iter().filter(|peer| peer.id != self.journal.id && !is_silent(peer));
         let calls: Vec<_> =
             others.map(|peer| self.read_one(peer, peer.last_write(&known, now()), query, deadline)).collect();
         let mut pages = stream::iter(calls).buffer_unordered(CALLS_MAX);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use fairlead_api::status::Status;
 use fairlead_api::user::User;
 use fairlead_apiserver_auth::authz::Authorizer;
-use fairlead_journal::{Gap, GapReason, Page, Query};
+use fairlead_journal::{ENTRIES_MAX, Gap, GapReason, Page, Query};
 use http::HeaderMap;
 use tokio::sync::Semaphore;
 
@@ -43,6 +43,31 @@ impl Service {
         scan.await.map_err(|error| Status::internal(&format!("cannot read the change journal: {error}")))
     }
 
+    /// Reads on past what the user may not read, so that where a page ends says nothing of others' writes.
+    async fn readable_page(&self, query: &Query, access: &mut Access<'_>) -> Result<Page, Status> {
+        let limit = usize::try_from(query.limit).unwrap_or(0);
+        let wanted = if limit == 0 { ENTRIES_MAX } else { limit.min(ENTRIES_MAX) };
+        let (mut all, mut rest, mut has_hidden) = (Page::default(), query.clone(), false);
+        loop {
+            let (own, mut page) = tokio::join!(self.scan(rest.clone()), self.peers.read(&rest, &all.gaps));
+            page.merge(own?);
+            let found = page.entries.len();
+            let readable = access.readable(page.entries).await?;
+            has_hidden |= readable.len() < found;
+            all.entries.extend(readable);
+            let is_same = |old: &Gap, new: &Gap| {
+                (&old.apiserver, old.reason, old.since) == (&new.apiserver, new.reason, new.since)
+            };
+            page.gaps.retain(|new| !all.gaps.iter().any(|old| is_same(old, new)));
+            all.gaps.extend(page.gaps);
+            (all.next, rest.before) = (page.next, page.next);
+            if all.next == 0 || !has_hidden || all.entries.len() > wanted {
+                all.truncate(if has_hidden { wanted } else { limit });
+                return Ok(all);
+            }
+        }
+    }
+
     /// The JSON response for another apiserver, or `None` if the request is not a valid one from a peer.
     #[fairlead_task::compiled_once]
     pub async fn for_peer(&self, headers: &HeaderMap, query: &str) -> Option<Vec<u8>> {
@@ -71,14 +96,10 @@ impl Service {
         let mut access = Access::new(user, &*self.authorizer, &self.peers);
         access.check(&query).await?;
         let (now, revision) = (now(), self.peers.refresh().await.unwrap_or_default());
-        let (own, mut page) = tokio::join!(self.scan(query.clone()), self.peers.read(&query));
-        page.merge(own?);
+        let mut page = self.readable_page(&query, &mut access).await?;
         if revision == 0 {
             page.gaps.push(Gap::new("(any that only the store knows)", GapReason::Unreachable, 0, now));
         }
-        page.entries = access.readable(page.entries).await?;
-        // Only now, so that the end of a short page does not reveal an entry that the user may not read.
-        page.truncate(usize::try_from(query.limit).unwrap_or(0));
         (page.now, page.revision, page.user) = (now, revision, user.name.clone());
         Ok(json(&page))
     }

@@ -12,6 +12,7 @@ use async_trait::async_trait;
 use axum::body::{Body, to_bytes};
 use fairlead_api::gvk::GroupResource;
 use fairlead_api::status::Status;
+use fairlead_client::etcd::{self, kv};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::Node;
 use http::header::CONTENT_TYPE;
@@ -31,6 +32,9 @@ const ERROR_BODY_MAX: usize = 4096;
 #[derive(Debug)]
 pub(crate) struct RetainedLogs {
     pub(crate) nodes: Arc<Nodes>,
+    pub(crate) store: etcd::Client,
+    /// The store's keys begin with it.
+    pub(crate) prefix: String,
     pub(crate) next: Arc<dyn Handler>,
 }
 
@@ -56,7 +60,11 @@ impl RetainedLogs {
         // A deleted namespace has no RoleBindings, so its reader has the right in the whole cluster.
         let namespace = self.nodes.objects.get_live(&NAMESPACES, "", &info.namespace).await?;
         let created = namespace.and_then(|it| it.creation_timestamp()).map_or(0, |time| time.seconds);
-        let query = format!("namespaceCreated={created}&{}", info.query);
+        // Objects do not show the revision of their creation, which unlike its time depends on no clock.
+        let key = format!("{}/namespaces/{}", self.prefix.trim_end_matches('/'), info.namespace);
+        let stored = self.store.range(kv::key(key)).await.map_err(|error| Status::internal(&error.to_string()))?;
+        let revision = stored.kvs.first().map_or(0, |it| it.create_revision);
+        let query = format!("namespaceCreated={created}&namespaceRevision={revision}&{}", info.query);
         let request = dial::request(&format!("/retainedLogs/{}/{}", info.namespace, info.name), &query)?;
         let response = self.nodes.dialer.send(&target, request).await;
         let (head, body) = response.map_err(|error| Status::unknown(error.to_string()))?.into_parts();

@@ -253,7 +253,12 @@ impl Process {
         });
         let (api, marker) = Takeover::new(Arc::new(api), authorizer, Arc::clone(&objects));
         tasks.add(Until::Stopping, |end| marker.run(end));
-        let api = RetainedLogs { nodes: Arc::clone(&nodes), next: Arc::new(api) };
+        let api = RetainedLogs {
+            nodes: Arc::clone(&nodes),
+            store: told.clone(),
+            prefix: config.etcd.prefix.clone(),
+            next: Arc::new(api),
+        };
         let api = Arc::new(Aggregated { routes, own: Arc::new(ResourceMetrics::new(nodes, Arc::new(api))) });
         let scrape = Scrape { registry, stores: Arc::clone(&stores), client: Some(told.clone()) };
         let routes = Routes { health, scrape, metrics: metrics.clone(), inside, issuer: who.documents, api };

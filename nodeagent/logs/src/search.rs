@@ -119,13 +119,14 @@ impl Search {
         let query = &self.query;
         metadata.source == Some(Source::Pods)
             && metadata.namespace == query.namespace
+            && !(1..query.namespace_revision).contains(&metadata.revision)
             && (query.pod.is_empty() || query.pod == metadata.pod)
             && (query.container.is_empty() || query.container == metadata.name)
             && (query.owner.is_empty() || metadata.owners.contains(&query.owner))
             && metadata.has_labels(&self.selector)
     }
 
-    /// A line belongs to an earlier namespace if both it and its pod are older, so one slow clock hides nothing.
+    /// For streams without a revision: a line belongs to an earlier namespace if both it and its pod are older, so one slow clock hides nothing.
     fn is_in_namespace(&self, pod_created: i64, time: i64) -> bool {
         self.query.namespace_created.is_none_or(|created| pod_created.max(time / SECOND) >= created)
     }

@@ -39,6 +39,8 @@ pub struct Query {
     pub follow: bool,
     /// When the namespace was created, in seconds since 1970. The apiserver sets it.
     pub namespace_created: Option<i64>,
+    /// The store's revision of that creation. The apiserver sets it too.
+    pub namespace_revision: u64,
 }
 
 impl Query {
@@ -113,6 +115,9 @@ impl Query {
                 // A client that repeats the parameter cannot lower it.
                 "namespaceCreated" => {
                     query.namespace_created = query.namespace_created.max(Some(value.parse().map_err(invalid)?));
+                }
+                "namespaceRevision" => {
+                    query.namespace_revision = query.namespace_revision.max(value.parse().map_err(invalid)?);
                 }
                 _ => {}
             }

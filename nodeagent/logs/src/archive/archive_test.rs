@@ -298,6 +298,13 @@ async fn a_namespace_cannot_read_the_logs_of_an_earlier_one_of_its_name() {
     for rest in ["since=0", "tailLines=9", "namespaceCreated=0"] {
         assert_eq!(node.query("*", &format!("namespaceCreated=5&{rest}")).await, ["slow-node", "slow-server"]);
     }
+    for (name, revision) in [("fast-node", "19"), ("later", "21")] {
+        let mut pod = Pod::named("shop", name);
+        pod.set_resource_version(revision);
+        node.track(&pod);
+        node.append(name, format!("1970-01-01T00:00:09Z stdout F {name}\n").as_bytes());
+    }
+    assert_eq!(node.query("*", "namespaceCreated=8&namespaceRevision=20&namespaceRevision=0").await, ["later"]);
 }
 
 #[tokio::test]

@@ -38,6 +38,8 @@ pub(crate) struct Metadata {
     pub(crate) uid: String,
     /// When the pod was created, in seconds since 1970.
     pub(crate) created: i64,
+    /// A resource version of the pod; 0 if it is not known.
+    pub(crate) revision: u64,
     /// The container's or the component's name.
     pub(crate) name: String,
     pub(crate) attempt: u32,
@@ -91,6 +93,7 @@ impl Metadata {
             pod: pod.name().to_owned(),
             uid: pod.uid().to_owned(),
             created: pod.meta().creation_timestamp().map_or(0, |time| time.seconds),
+            revision: pod.resource_version().parse().unwrap_or(0),
             name: name.to_owned(),
             attempt,
             container_id: id.to_owned(),

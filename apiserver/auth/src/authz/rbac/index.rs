@@ -19,6 +19,14 @@ use fairlead_api::user::User;
 
 use crate::authz::Rule;
 
+/// How the names of a federation's members begin on their hub.
+const MEMBERS: &str = "system:serviceaccount:fairlead-member-";
+
+/// A hub's bindings are mostly meant for the users and pods of its members. Those for everyone give a member's agent nothing.
+fn is_bound(user: &User, group: &str) -> bool {
+    !(user.name.starts_with(MEMBERS) && matches!(group, "system:authenticated" | "system:serviceaccounts"))
+}
+
 /// Whom a binding means.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Subject {
@@ -181,7 +189,8 @@ impl Index {
     ) {
         let scopes = ["", namespace].into_iter().take(if namespace.is_empty() { 1 } else { 2 });
         for scope in scopes.filter_map(|namespace| self.scopes.get(namespace)) {
-            let by_group = user.groups.iter().filter_map(|group| scope.by_group.get(group));
+            let by_group =
+                user.groups.iter().filter(|group| is_bound(user, group)).filter_map(|group| scope.by_group.get(group));
             let mut seen: Vec<*const Binding> = Vec::new();
             for grant in scope.by_user.get(&user.name).into_iter().chain(by_group).flatten() {
                 let binding = Arc::as_ptr(&grant.binding);

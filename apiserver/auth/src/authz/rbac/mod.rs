@@ -262,6 +262,23 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_binding_for_everyone_gives_a_federations_member_nothing() {
+        for (group, member_may) in
+            [("system:authenticated", false), ("system:serviceaccounts", false), ("chosen", true)]
+        {
+            let rbac = testing::following(&Memory::default(), &POLICY.replace("devs", &format!("'{group}'"))).await;
+            for (namespace, expected) in [("fairlead-member-east", member_may), ("east", true)] {
+                let request = asked(&format!("system:serviceaccount:{namespace}:agent"), group, "list", "");
+                assert_eq!(
+                    matches!(rbac.authorize(&request).await, Decision::Allow(_)),
+                    expected,
+                    "{group} {namespace}"
+                );
+            }
+        }
+    }
+
+    #[tokio::test]
     async fn what_is_held_is_listed_once_a_binding() {
         let rbac = testing::following(&Memory::default(), POLICY).await;
         let user = User { name: "eve".into(), groups: vec!["devs".into()], ..User::default() };
