@@ -64,10 +64,10 @@ impl Handler for Routes {
 /// Source: kubernetes `pkg/routes/openidmetadata.go`.
 fn document(issuer: &Discovery, path: &str) -> Response<Body> {
     let (kind, text) = match path {
-        KEYS_PATH => ("application/jwk-set+json", &issuer.keys),
-        _ => ("application/json", &issuer.configuration),
+        KEYS_PATH => ("application/jwk-set+json", issuer.keys()),
+        _ => ("application/json", issuer.configuration()),
     };
-    let mut response = Response::new(Body::from(text.clone()));
+    let mut response = Response::new(Body::from(text));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("public, max-age=3600"));

@@ -24,6 +24,7 @@ pub mod planted;
 pub mod rate;
 pub mod recent;
 pub mod rest;
+pub mod token_refresh;
 pub mod typed;
 pub mod workqueue;
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fairlead_client::rest::Kubeconfig;
 use fairlead_pki::files::{self, PRIVATE, PUBLIC};
-use fairlead_pki::{Credentials, MEMBER_NAME, Pair, Subject, generate_key, kubeconfig, public_key, unix_time};
+use fairlead_pki::{Credentials, MEMBER_NAME, Pair, Subject, generate_key, kubeconfig, unix_time};
 use fairlead_tls::{Certificate, IssuingKey};
 use ipnet::IpNet;
 
@@ -98,8 +98,8 @@ impl Certificates<'_> {
         for ca in [Ca::Kubernetes, Ca::Nodes] {
             files::replace(&data.file(signer_file(ca)), &secrets.pair(ca).certificate, PUBLIC)?;
         }
-        data.write("pki/sa.key", &secrets.service_account_key)?;
-        files::replace(&data.file("pki/sa.pub"), &public_key(&secrets.service_account_key)?, PUBLIC)?;
+        files::replace(&data.file("pki/sa.pub"), &secrets.account_keys.trusted()?, PUBLIC)?;
+        data.write("pki/sa.key", secrets.account_keys.signing())?;
         data.write("store.env", &state.datastore(data).environment())?;
 
         let shared = Shared::of_server(self.options, &secrets.service_cidr).over(&Shared::saved(data)?);
@@ -147,7 +147,7 @@ impl Certificates<'_> {
         for ca in Ca::ALL {
             data.check_copy(&format!("pki/{}.key", ca.name()), &secrets.pair(ca).key)?;
         }
-        data.check_copy("pki/sa.key", &secrets.service_account_key)?;
+        data.check_copy("pki/sa.key", secrets.account_keys.signing())?;
         key_files::check_readable(data)?;
         // Without a checksum, either side of a difference may be the damaged one.
         if !data.has_checksum(CLUSTER)? {

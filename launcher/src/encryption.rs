@@ -2,11 +2,14 @@
 //!
 //! Former keys and plaintext stay readable, so the newest `cluster.json` restores every backup of its cluster.
 
+use std::path::Path;
+
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fairlead_assembly::Component;
 use fairlead_client::etcd::{kv, pb};
 use fairlead_client::rest::{Client, Patch, Resource, chain};
 use fairlead_client::typed::resource;
+use fairlead_pki::files;
 use fairlead_typed::core_v1::Secret;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -65,11 +68,26 @@ pub(crate) fn check_flags(options: &ServerOptions) -> Result<()> {
     }
 }
 
+/// Writes an EncryptionConfiguration with a new key, for a cluster without servers.
+///
+/// # Errors
+/// If the file cannot be written.
+pub fn write_encryption_config(path: &Path, is_hub: bool) -> Result<()> {
+    path.parent().map(files::create_directory).transpose()?;
+    Ok(files::replace(path, &Encryption::generate()?.config(is_hub), files::PRIVATE)?)
+}
+
 fn name(number: usize) -> String {
     format!("key-{number}")
 }
 
 impl Encryption {
+    /// With one key, which encrypts.
+    pub(crate) fn generate() -> Result<Encryption> {
+        let mut encryption = Encryption { keys: Vec::new(), active: 1 };
+        encryption.add_key().map(|()| encryption)
+    }
+
     pub(crate) fn is_enabled(&self) -> bool {
         !self.keys.is_empty()
     }

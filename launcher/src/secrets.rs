@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::clock::CLOCK_MIN;
 use crate::encryption::Encryption;
 use crate::error::{During as _, Error, Result};
-use crate::rotation::{CaRotation, History};
+use crate::rotation::{AccountKeys, CaRotation, History};
 use crate::token::Token;
 
 const CA_DAYS: u32 = 30 * 365;
@@ -54,7 +54,8 @@ pub(crate) struct Secrets {
     pub(crate) store_ca: KeyPair,
     pub(crate) node_ca: KeyPair,
     pub(crate) front_proxy_ca: KeyPair,
-    pub(crate) service_account_key: String,
+    #[serde(flatten)]
+    pub(crate) account_keys: AccountKeys,
     pub(crate) cluster_cidr: String,
     pub(crate) service_cidr: String,
     /// The agents' bootstrap token, unless it is derived from the servers' token.
@@ -131,7 +132,7 @@ impl Secrets {
             store_ca: authority(Ca::Store)?,
             node_ca: authority(Ca::Nodes)?,
             front_proxy_ca: authority(Ca::FrontProxy)?,
-            service_account_key: fairlead_pki::generate_key()?,
+            account_keys: AccountKeys::First(fairlead_pki::generate_key()?),
             cluster_cidr,
             service_cidr,
             agent_secret: None,
@@ -184,6 +185,13 @@ impl Secrets {
         let mut token = self.token().for_agents();
         token.secret = self.agent_secret.clone().unwrap_or(token.secret);
         token
+    }
+
+    /// The agents' secret beside a chosen servers' token. It changes with that, but no agent can join with the chosen text, which
+    /// would otherwise end up on every machine.
+    pub(crate) fn generated_agent_secret(&self) -> String {
+        let salted = self.token().derive(self.account_keys.first());
+        Token::of_server("", &hex::encode(salted)).for_agents().secret
     }
 
     /// The certificate of the Kubernetes CA.

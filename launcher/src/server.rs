@@ -109,7 +109,13 @@ async fn start_store(
 }
 
 pub(crate) fn admin_client(data: &DataDir) -> Result<Client> {
-    local_client(data, "pki/admin.crt", "pki/admin.key")
+    admin_client_of(data, &format!("{LOOPBACK}:{APISERVER_PORT}"))
+}
+
+/// `server` is a host and a port.
+pub(crate) fn admin_client_of(data: &DataDir, server: &str) -> Result<Client> {
+    let config = join::config_of_files(server, data, Some(("pki/admin.crt", "pki/admin.key")));
+    Client::new(config, rest::Options::default()).during("create a client")
 }
 
 fn local_client(data: &DataDir, certificate: &str, key: &str) -> Result<Client> {

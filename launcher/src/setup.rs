@@ -84,12 +84,14 @@ pub(crate) async fn found(token: Option<Token>, options: &ServerOptions) -> Resu
     check_ports(address, options).await?;
     tracing::info!(name, %address, "creating a new cluster");
     let mut secrets = Secrets::generate(pods.to_string(), services.to_string())?;
-    secrets.token_secret = token.map_or(secrets.token_secret, |token| token.secret);
-    secrets.agent_secret = options.agent_token()?.map(|token| token.secret);
+    if let Some(token) = token {
+        secrets.token_secret = token.secret;
+        secrets.agent_secret = Some(secrets.generated_agent_secret());
+    }
+    secrets.agent_secret = options.agent_token()?.map(|token| token.secret).or(secrets.agent_secret);
     secrets.is_hub = options.federation_hub;
     if encryption::is_wanted(options) {
-        secrets.encryption.add_key()?;
-        secrets.encryption.activate();
+        secrets.encryption = encryption::Encryption::generate()?;
     }
     Ok((ServerState { name, address, stage: Stage::Founding }, secrets))
 }

@@ -193,6 +193,14 @@ impl Components {
         directory: &Path,
         (mut store, access): (ApiserverFlags, StoreAccess),
     ) -> Result<Started, Error> {
+        // A directory that has no key yet may belong to a store with plaintext Secrets, and to a release that reads no others.
+        let keys = directory.join("pki/encryption-config.json");
+        if builder.is_like_server && builder.is_durable && !directory.join("pki").exists() {
+            fairlead_launcher::write_encryption_config(&keys, builder.is_hub).during("generate the key for Secrets")?;
+        }
+        if keys.exists() {
+            store.file("encryption-provider-config", &keys);
+        }
         let mut pki = Pki::open(&directory.join("pki"))?;
         pki.is_like_server = builder.is_like_server && builder.nodes <= SEPARATE_AGENTS_MAX;
         store.journal_dir(&directory.join("journal"));

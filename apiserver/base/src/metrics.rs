@@ -123,6 +123,9 @@ families!(
             labels &["result"], buckets ACCESS_SECONDS;
         certificate_seconds: Histogram = "apiserver_client_certificate_expiration_seconds",
             "Remaining lifetime of client certificates at verification.", buckets CERTIFICATE_SECONDS;
+        old_key_uses: IntGaugeVec = "fairlead_apiserver_old_token_last_use_seconds",
+            "Unix time of the last use of a ServiceAccount token whose key does not sign here; the latest 1,000 holders.",
+            labels &["key", "namespace", "account", "pod"];
     }
 );
 

@@ -1,12 +1,12 @@
 //! Who asks, by the flags of authentication, and what is answered about it.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fairlead_api::gvk::GroupResource;
 
-use super::reload::File;
+use super::reload::{File, follow_together};
 use super::tasks::{Tasks, Until};
 use super::{Error, content, read};
 use crate::answer::Answer;
@@ -17,7 +17,7 @@ use crate::authn::configuration::Configuration;
 use crate::authn::oidc::Oidc;
 use crate::authn::reviews::{SelfReview, TokenReview};
 use crate::authn::service_account::{
-    Discovery, Issuer, PrivateKey, PublicKey, ServiceAccounts, TokenRequests, WithoutLookup,
+    Discovery, Issuer, KeySet, Keys, PrivateKey, PublicKey, ServiceAccounts, TokenRequests, WithoutLookup,
 };
 use crate::authn::token_file::TokenFile;
 use crate::authn::webhook::WebhookTokens;
@@ -43,32 +43,33 @@ pub(super) struct Who {
 /// Who issues tokens, if no flag says it. Source: kubeadm.
 const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
 
-/// Tokens of ServiceAccounts: who issues them, for whom, and their keys.
-struct Accounts {
-    issuers: Vec<String>,
-    audiences: Vec<String>,
-    key: PrivateKey,
-    keys: Vec<PublicKey>,
+const SIGNING_KEY_FLAG: &str = "service-account-signing-key-file";
+const KEY_FLAG: &str = "service-account-key-file";
+
+fn read_keys(signing: &Path, trusted: &[PathBuf]) -> Result<KeySet, Error> {
+    let key = PrivateKey::read(&read(SIGNING_KEY_FLAG, signing)?);
+    let mut keys =
+        KeySet { signing: key.map_err(|error| content(SIGNING_KEY_FLAG, signing, error))?, trusted: Vec::new() };
+    for path in trusted {
+        keys.trusted
+            .extend(PublicKey::read_all(&read(KEY_FLAG, path)?).map_err(|error| content(KEY_FLAG, path, error))?);
+    }
+    if keys.trusted.is_empty() {
+        keys.trusted.push(keys.signing.public.clone());
+    }
+    Ok(keys)
 }
 
-impl Accounts {
-    fn read(settings: &Authentication) -> Result<Accounts, Error> {
-        let accounts = &settings.service_accounts;
-        let issuers = if accounts.issuers.is_empty() { vec![ISSUER.to_owned()] } else { accounts.issuers.clone() };
-        let audiences = if settings.audiences.is_empty() { issuers.clone() } else { settings.audiences.clone() };
-        let flag = "service-account-signing-key-file";
-        let path = accounts.signing_key.as_deref().unwrap_or(Path::new(""));
-        let key = PrivateKey::read(&read(flag, path)?).map_err(|error| content(flag, path, error))?;
-        let mut keys = Vec::new();
-        for path in &accounts.keys {
-            let flag = "service-account-key-file";
-            keys.extend(PublicKey::read_all(&read(flag, path)?).map_err(|error| content(flag, path, error))?);
-        }
-        if keys.is_empty() {
-            keys.push(key.public.clone());
-        }
-        Ok(Accounts { issuers, audiences, key, keys })
-    }
+/// The keys of ServiceAccount tokens, replaced whenever one of their files changes.
+fn account_keys(settings: &Authentication, tasks: &mut Tasks) -> Result<Keys, Error> {
+    let accounts = &settings.service_accounts;
+    let (signing, trusted) = (accounts.signing_key.clone().unwrap_or_default(), accounts.keys.clone());
+    let files = [(SIGNING_KEY_FLAG, &signing)].into_iter().chain(trusted.iter().map(|path| (KEY_FLAG, path)));
+    let files = files.map(|(flag, path)| File::read(flag, path)).collect::<Result<_, _>>()?;
+    let keys = Keys::new(read_keys(&signing, &trusted)?);
+    let reloaded = keys.clone();
+    follow_together(files, tasks, move || read_keys(&signing, &trusted).map(|next| reloaded.replace(next)));
+    Ok(keys)
 }
 
 /// What authentication needs of the rest.
@@ -83,18 +84,19 @@ pub(super) struct Around<'a> {
 /// As the settings say; what no flag names must have been made before.
 pub(super) fn authentication(settings: &Authentication, around: &Around<'_>, tasks: &mut Tasks) -> Result<Who, Error> {
     let Around { objects, authorizer, metrics, advertised } = around;
-    let (Accounts { issuers, audiences, key, keys }, world) =
-        (Accounts::read(settings)?, Arc::new(Real) as Arc<dyn World>);
-    let (accounts, issuer) = (&settings.service_accounts, issuers.first().cloned().unwrap_or_default());
+    let (accounts, world) = (&settings.service_accounts, Arc::new(Real) as Arc<dyn World>);
+    let issuers = if accounts.issuers.is_empty() { vec![ISSUER.to_owned()] } else { accounts.issuers.clone() };
+    let audiences = if settings.audiences.is_empty() { issuers.clone() } else { settings.audiences.clone() };
+    let (keys, issuer) = (account_keys(settings, tasks)?, issuers.first().cloned().unwrap_or_default());
     let jwks_uri = accounts.jwks_uri.as_deref().unwrap_or_default();
-    let documents = Discovery::new(&issuer, jwks_uri, &advertised.to_string(), &keys);
+    let documents = Discovery::new(&issuer, jwks_uri, &advertised.to_string(), keys.clone());
     let documents = documents.inspect_err(|error| tracing::warn!(%error, "not serving the OpenID discovery document and JWKS of ServiceAccount tokens")).ok();
     let by_flag = if settings.anonymous { Anonymous::Always } else { Anonymous::Never };
     let of_file = settings.file.as_ref().map(|path| issuers_of(path, settings, &issuers, &audiences, metrics, tasks));
     let (others, anonymous) = of_file.transpose()?.unzip();
     let known = ServiceAccounts {
         issuers,
-        keys,
+        keys: keys.clone(),
         audiences: audiences.clone(),
         objects: Arc::clone(objects),
         world: Arc::clone(&world),
@@ -106,7 +108,7 @@ pub(super) fn authentication(settings: &Authentication, around: &Around<'_>, tas
         );
     }
     let requests = TokenRequests {
-        issuer: Issuer { url: issuer, key },
+        issuer: Issuer { url: issuer, keys },
         audiences: audiences.clone(),
         expiration_seconds_max: accounts.life_max.and_then(|life| i64::try_from(life.as_secs()).ok()),
         extend: accounts.extends,
@@ -114,7 +116,7 @@ pub(super) fn authentication(settings: &Authentication, around: &Around<'_>, tas
         world: Arc::clone(&world),
     };
     let tokens = tokens(settings, &audiences, objects, &world, known, others)?;
-    let bearer = Arc::new(Bearer::new(tokens, audiences.clone()));
+    let bearer = Arc::new(Bearer::new(tokens, audiences.clone()).counted(&metrics.access));
 
     let mut authenticators: Vec<Arc<dyn Authenticator>> = Vec::new();
     let mut cas = ReloadedCas::default();

@@ -20,7 +20,7 @@ use crate::api::{self, Api};
 use crate::authn::bootstrap_token::BootstrapTokens;
 use crate::authn::certificate::Certificates;
 use crate::authn::certificate::testing::Authority;
-use crate::authn::service_account::{Issuer, PrivateKey, ServiceAccounts, TokenRequests};
+use crate::authn::service_account::{Issuer, KeySet, Keys, PrivateKey, ServiceAccounts, TokenRequests};
 use crate::authn::token_file::TokenFile;
 use crate::authn::{Anonymous, Bearer, Chain as Authenticators, FrontProxy, Peer, TokenChain, jwt};
 use crate::authz::node::Node;
@@ -131,9 +131,10 @@ impl Whole {
         let public_key = KeyPair::from_pem(&pem).unwrap().public_key_pem();
         let audiences = texts([ISSUER]);
         let file: String = users.iter().map(|user| format!("{user},{user},{user}\n")).collect();
+        let keys = Keys::new(KeySet { signing: key.clone(), trusted: vec![key.public.clone()] });
         let accounts = ServiceAccounts {
             issuers: audiences.clone(),
-            keys: vec![key.public.clone()],
+            keys: keys.clone(),
             audiences: audiences.clone(),
             objects: Arc::clone(&all),
             world: Arc::clone(&world),
@@ -158,7 +159,7 @@ impl Whole {
         };
 
         let requests = TokenRequests {
-            issuer: Issuer { url: ISSUER.to_owned(), key: key.clone() },
+            issuer: Issuer { url: ISSUER.to_owned(), keys },
             audiences: audiences.clone(),
             expiration_seconds_max: None,
             extend: true,

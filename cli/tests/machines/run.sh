@@ -15,7 +15,7 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 readonly here namespaces=(--net --uts --mount --pid --fork --mount-proc --kill-child --propagation private)
 if [ $# = 0 ]; then
-    set -- store agents failures servers changes clock dev logs monitoring features node production rotation archive k3s \
+    set -- store agents failures servers changes clock dev logs monitoring features node production rotation account-key archive k3s \
         readme external components released datastore swap chaos listwatch restart federation policies webhook outages tunnel \
         cuts cuts-two addresses former-servers upgrade rolling cuts-mixed
 fi

@@ -168,7 +168,7 @@ pub async fn invite(
     }
     let (bearer, expires) = request_token(client, member, JOIN, ttl.as_secs().cast_signed()).await?;
     let ca = String::from_utf8_lossy(&ca).into_owned();
-    Ok(Token { member: member.into(), servers, ca, published_ca: String::new(), bearer, expires })
+    Ok(Token { member: member.into(), servers, ca, published_ca: String::new(), bearer, expires, key: String::new() })
 }
 
 pub(crate) fn credentials_in(secret: &Secret) -> Result<Token, Error> {
@@ -257,14 +257,16 @@ pub async fn join(member: &Client, token: &Token) -> Result<(), Error> {
     Ok(remove::<ServiceAccount>(&hub, &member_namespace(&token.member), JOIN).await?)
 }
 
-/// Stores new credentials if these are a day old, or the hub has published other CAs.
-pub(crate) async fn renew(member: &Client, hub: &Client, old: &Token) -> Result<(), Error> {
+/// Stores new credentials if these are a day old, or the hub has published other CAs, or asks for tokens of another `key`.
+pub(crate) async fn renew(member: &Client, hub: &Client, old: &Token, key: &str) -> Result<(), Error> {
     let published = Api::<ConfigMap>::new(hub).within(&member_namespace(&old.member)).get(ROOT_CA).await?;
     let published_ca =
         published.as_ref().and_then(|it| it.data().get("ca.crt")).unwrap_or(&old.published_ca).to_owned();
-    if published_ca != old.published_ca || old.expires < clock::now().seconds + CREDENTIALS_SECONDS - DAY_SECONDS {
+    let is_due = old.expires < clock::now().seconds + CREDENTIALS_SECONDS - DAY_SECONDS;
+    if is_due || published_ca != old.published_ca || key != old.key {
         let (bearer, expires) = request_token(hub, &old.member, AGENT, CREDENTIALS_SECONDS).await?;
-        Api::new(member).update(&secret(&Token { bearer, expires, ..old.with_published_ca(published_ca) })).await?;
+        let new = Token { bearer, expires, key: key.into(), ..old.with_published_ca(published_ca) };
+        Api::new(member).update(&secret(&new)).await?;
     }
     Ok(())
 }

@@ -26,6 +26,9 @@ pub struct Token {
     pub(crate) bearer: String,
     /// Seconds since 1970.
     pub(crate) expires: i64,
+    /// The last request for a new token that the member has followed; see [`fairlead_client::token_refresh`].
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) key: String,
 }
 
 impl Token {
@@ -89,8 +92,8 @@ mod tests {
             ("", "a b", ""),
             ("a", "a ", "a"),
         ] {
-            let (member, servers, published_ca, bearer, expires) = Default::default();
-            let token = Token { member, servers, ca: pem(first), published_ca, bearer, expires };
+            let (member, servers, published_ca, bearer, expires, key) = Default::default();
+            let token = Token { member, servers, ca: pem(first), published_ca, bearer, expires, key };
             let token = published.split(' ').fold(token, |token, names| token.with_published_ca(pem(names)));
             assert_eq!(token.ca, pem(expected), "{first}, then {published}");
         }

@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use fairlead_api::object::{Map, Object, Value};
 use fairlead_client::cache::Key;
 use fairlead_client::rest::Propagation;
+use fairlead_client::token_refresh;
 
 use super::jwt::Signer;
 use crate::action::Action;
@@ -46,13 +47,28 @@ pub(super) fn plan(
     };
     let mut filled = secret.clone();
     filled.metadata_mut().map_entry("annotations").insert(ACCOUNT_UID, account.uid());
+    let is_immutable = secret.fields.get("immutable") == Some(&Value::Bool(true));
+    let requested = token_refresh::pending(secret).filter(|_| !is_immutable);
+    if let Some(key) = requested {
+        filled.metadata_mut().map_entry("annotations").insert(token_refresh::CONFIRMED, key);
+    }
     let data = filled.fields.map_entry("data");
     if let Some(ca) = ca {
         data.insert("ca.crt", STANDARD.encode(ca));
     }
     data.insert("namespace", STANDARD.encode(secret.namespace()));
-    if data.text("token").unwrap_or_default().is_empty() {
+    let old = data.text("token").unwrap_or_default().to_owned();
+    if old.is_empty() {
         data.insert("token", STANDARD.encode(signer.sign(&claims(secret, account))?));
+        data.remove(token_refresh::PREVIOUS_TOKEN);
+    } else if requested.is_some() {
+        let new = signer.sign(&claims(secret, account))?;
+        // The header names the key.
+        let header = new.split_inclusive('.').next().unwrap_or_default();
+        if !STANDARD.decode(&old).is_ok_and(|old| old.starts_with(header.as_bytes())) {
+            data.insert("token", STANDARD.encode(&new));
+            data.insert(token_refresh::PREVIOUS_TOKEN, old);
+        }
     }
     Ok(if filled == *secret { Vec::new() } else { vec![Action::Update(filled)] })
 }
@@ -100,5 +116,33 @@ mod tests {
         for account in [None, Some(&another)] {
             assert!(matches!(planned(&filled, account), Some(Action::Delete(..))));
         }
+    }
+
+    #[test]
+    fn a_token_is_replaced_on_request_and_only_if_another_key_has_signed_it() {
+        let [old, new] =
+            [(); 2].map(|()| Signer::read(rcgen::KeyPair::generate().unwrap().serialize_pem().as_bytes()).unwrap());
+        let account = object(SERVICE_ACCOUNTS.gvk(), "a", "u1");
+        let settled = |secret: &Object, signer| match plan(secret, Some(&account), None, signer).unwrap().pop() {
+            Some(Action::Update(filled)) => filled,
+            _ => secret.clone(),
+        };
+        let tokens = |secret: &Object| {
+            ["token", token_refresh::PREVIOUS_TOKEN]
+                .map(|it| secret.fields.map("data").unwrap().text(it).map(str::to_owned))
+        };
+        let mut secret = settled(&object(SECRETS.gvk(), "s", "u2"), &old);
+        assert_eq!(settled(&secret, &new), secret);
+        secret.metadata_mut().map_entry("annotations").insert(token_refresh::REQUESTED, "new");
+        assert_eq!(tokens(&settled(&secret, &old)), tokens(&secret));
+
+        let mut replaced = settled(&secret, &new);
+        let ([first, _], [second, previous]) = (tokens(&secret), tokens(&replaced));
+        assert!(second != first && previous == first && token_refresh::pending(&replaced).is_none());
+        replaced.fields.map_entry("data").remove("token");
+        assert_eq!(tokens(&settled(&replaced, &new))[1], None, "emptying the token revokes both");
+
+        secret.fields.insert("immutable", true);
+        assert_eq!(settled(&secret, &new), secret);
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! A command only starts a rotation and reports on it. The servers carry it out, so the command may be interrupted.
 
+mod account_key;
+
 use std::fmt::Display;
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -41,7 +43,7 @@ pub enum AdminCommand {
     /// Show the encryption of a cluster's Secrets, or rotate its key.
     #[command(subcommand)]
     SecretsEncrypt(EncryptionCommand),
-    /// Rotate the CAs of a cluster of servers and agents.
+    /// Rotate the CAs of a cluster of servers and agents, or the key of its ServiceAccount tokens.
     #[command(subcommand)]
     Certificate(CertificateCommand),
     /// Rotate the tokens with which servers and agents join.
@@ -75,6 +77,17 @@ pub enum CertificateCommand {
         #[arg(long)]
         finish: bool,
         /// Finish although nodes that are not ready still have old certificates. They need a valid token when they return.
+        #[arg(long, requires = "finish")]
+        force: bool,
+        #[command(flatten)]
+        waiting: Waiting,
+    },
+    /// Sign ServiceAccount tokens with a new key, and give pods new ones. Old tokens stay valid until --finish.
+    RotateServiceAccountKey {
+        /// End all tokens of the old key, unless some are still in use.
+        #[arg(long)]
+        finish: bool,
+        /// Finish at once, whoever still has an old token.
         #[arg(long, requires = "finish")]
         force: bool,
         #[command(flatten)]
@@ -225,6 +238,10 @@ pub async fn run_admin(command: &AdminCommand) -> Result<()> {
             let rotation = Rotation::prepare(waiting).await?;
             if *finish { retire_cas(&rotation, *force).await } else { rotate_cas(&rotation).await }
         }
+        AdminCommand::Certificate(CertificateCommand::RotateServiceAccountKey { finish, force, waiting }) => {
+            let rotation = Rotation::prepare(waiting).await?;
+            if *finish { account_key::finish(&rotation, *force).await } else { account_key::begin(&rotation).await }
+        }
         AdminCommand::Token(TokenCommand::Rotate { new_token_file, new_agent_token_file, waiting }) => {
             let chosen = |role, file: &Option<PathBuf>| {
                 file.as_ref().map(|file| Token::chosen(role, &read_token(file)?)).transpose()
@@ -284,6 +301,9 @@ async fn status(data: &DataDir) -> Result<()> {
     match check_settled(data).await {
         Ok((secrets, _)) if secrets.ca_rotation.is_some() => {
             print("Rotation: waiting for `fairlead certificate rotate-ca --finish`")
+        }
+        Ok((secrets, _)) if secrets.account_keys.step().is_some() => {
+            print("Rotation: waiting for `fairlead certificate rotate-service-account-key --finish`")
         }
         Ok(_) => print("Rotation: none"),
         Err(obstacle) => print(format_args!("Rotation: {obstacle}")),

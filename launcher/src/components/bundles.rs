@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fairlead_assembly::{Component, PairFiles};
 use fairlead_pki::files::{self, PRIVATE, PUBLIC};
-use fairlead_pki::{Credentials, Subject, generate_key, kubeconfig, public_key};
+use fairlead_pki::{Credentials, Subject, generate_key, kubeconfig};
 
 use super::Machine;
 use crate::admin::print;
@@ -15,7 +15,7 @@ use crate::error::{During as _, Result};
 use crate::host::{APISERVER_PORT, LOOPBACK, https};
 use crate::secrets::{Ca, Secrets};
 use crate::state::keep_aside;
-use crate::{flags, objects};
+use crate::{encryption, flags, objects};
 
 const PKI: &str = "pki";
 const VOLUMES: &str = "/var/lib/fairlead/volumes";
@@ -77,8 +77,8 @@ impl Bundles<'_> {
         )?;
         bundle.issue("node-client", Ca::Kubernetes, &Subject::client(NODE_CLIENT_USER, None))?;
         bundle.issue("front-proxy-client", Ca::FrontProxy, &Subject::client(FRONT_PROXY_USER, None))?;
-        bundle.write("sa.key", &self.secrets.service_account_key)?;
-        bundle.write("sa.pub", &public_key(&self.secrets.service_account_key)?)?;
+        bundle.write("sa.key", self.secrets.account_keys.signing())?;
+        bundle.write("sa.pub", &self.secrets.account_keys.trusted()?)?;
         let mut datastore = datastore.clone();
         if let Some(ca) = &mut datastore.ca {
             *ca = bundle.write("store-ca.crt", &Datastore::read("cafile", ca)?)?;
@@ -87,7 +87,13 @@ impl Bundles<'_> {
             *certificate = bundle.write("store-client.crt", &Datastore::read("certfile", certificate)?)?;
             *key = bundle.write("store-client.key", &Datastore::read("keyfile", key)?)?;
         }
-        let common = flags::common_apiserver(Path::new(PKI), machine.address, self.secrets, &datastore);
+        let mut common = flags::common_apiserver(Path::new(PKI), machine.address, self.secrets, &datastore);
+        if self.secrets.encryption.is_enabled() {
+            common.file(
+                encryption::FLAG,
+                &bundle.write("encryption-config.json", &self.secrets.encryption.config(false))?,
+            );
+        }
         bundle.finish(&common.strings(), &["--journal-dir=journal", "--etcd-require-majority=true"], UPSTREAM_APISERVER)
     }
 
@@ -105,7 +111,7 @@ impl Bundles<'_> {
             bundle.write(&format!("{}.kubeconfig", component.command()), &config)?;
             bundle.trust(&[Ca::Kubernetes])?;
             if component == Component::Controllers {
-                bundle.write("sa.key", &self.secrets.service_account_key)?;
+                bundle.write("sa.key", self.secrets.account_keys.signing())?;
             }
             bundle.finish(&common.strings(), &[], &[])?;
         }

@@ -15,6 +15,7 @@ use ipnet::IpNet;
 
 use crate::admin::print;
 use crate::datastore::{DatastoreOptions, Owner};
+use crate::encryption::Encryption;
 use crate::error::{During as _, Error, Result};
 use crate::host::{self, APISERVER_PORT, https};
 use crate::options::{duration, server_address};
@@ -103,7 +104,8 @@ impl ComponentsOptions {
     fn secrets(&self, first: &Machine) -> Result<Secrets> {
         if is_unused(&self.directory)? {
             let (pods, services) = new_ranges(first.address, self.cluster_cidr, self.service_cidr)?;
-            return Secrets::generate(pods.to_string(), services.to_string());
+            let secrets = Secrets::generate(pods.to_string(), services.to_string())?;
+            return Ok(Secrets { encryption: Encryption::generate()?, ..secrets });
         }
         let data = DataDir::unlocked(&self.directory, Role::Server)?;
         let missing =

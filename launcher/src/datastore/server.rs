@@ -24,7 +24,7 @@ const RESERVED_FLAGS: [&str; 2] = ["etcd-servers", "etcd-prefix"];
 
 /// The key of ServiceAccount tokens is the only one that no rotation changes.
 fn claim_of(secrets: &Secrets) -> String {
-    format!("server {}", hex::encode(&digest(&SHA256, secrets.service_account_key.as_bytes()).as_ref()[..16]))
+    format!("server {}", hex::encode(&digest(&SHA256, secrets.account_keys.first().as_bytes()).as_ref()[..16]))
 }
 
 impl Datastore {

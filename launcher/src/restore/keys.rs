@@ -216,7 +216,8 @@ impl Keys {
             let check = |secrets: &Secrets| data.check_copy(&format!("pki/{}.key", ca.name()), &secrets.pair(ca).key);
             check(&self.newest).or_else(|error| check(self.present.as_ref().ok_or(error)?))?;
         }
-        data.check_copy("pki/sa.key", &self.newest.service_account_key)?;
+        let check = |secrets: &Secrets| data.check_copy("pki/sa.key", secrets.account_keys.signing());
+        check(&self.newest).or_else(|error| check(self.present.as_ref().ok_or(error)?))?;
         key_files::check(data, &self.newest, self.newest.encryption.is_enabled())
     }
 

@@ -51,9 +51,9 @@ pub(super) struct Handover {
     tokens: BTreeMap<String, String>,
 }
 
-/// The ServiceAccount key is the secret that all generations share. So it is not enough to write a public key into the store.
+/// The first ServiceAccount key is the secret that all generations share. So it is not enough to write a public key into the store.
 fn derive(cluster: &Secrets, shared: &[u8], sender: &[u8], recipient: &str) -> hmac::Tag {
-    let key = hmac::Key::new(hmac::HMAC_SHA256, cluster.service_account_key.as_bytes());
+    let key = hmac::Key::new(hmac::HMAC_SHA256, cluster.account_keys.first().as_bytes());
     hmac::sign(&key, &[&b"handover"[..], shared, sender, recipient.as_bytes()].concat())
 }
 

@@ -11,8 +11,8 @@ use fairlead_client::typed::Api;
 use fairlead_typed::core_v1::ConfigMap;
 use tokio::time::sleep;
 
-use super::HandoverKey;
 use super::record::{Acknowledgement, Record};
+use super::{HandoverKey, token_holders};
 use crate::certificates::Certificates;
 use crate::error::{During as _, Error, Result, repeat, retry};
 use crate::host::{APISERVER_PORT, https};
@@ -23,7 +23,7 @@ use crate::supervisor::Supervisor;
 use crate::{encryption, flags, key_files, objects, trust};
 
 const INTERVAL: Duration = Duration::from_secs(2);
-/// The apiserver reads its encryption configuration every second.
+/// The apiserver reads its encryption configuration and the keys of tokens every second.
 const KEYS_LOADED_AFTER: Duration = Duration::from_secs(2);
 /// The history that a compaction leaves to paginated lists and lagging watches.
 const COMPACTION_DELAY: Duration = Duration::from_secs(5);
@@ -50,6 +50,9 @@ pub(crate) fn save(data: &DataDir, old: &Secrets, new: &Secrets) -> Result<()> {
     }
     for ca in Ca::ALL.into_iter().filter(|ca| old.pair(*ca) != new.pair(*ca)) {
         data.remove(&format!("pki/{}.key", ca.name()))?;
+    }
+    if old.account_keys.signing() != new.account_keys.signing() {
+        data.remove("pki/sa.key")?;
     }
     data.sync_pki()?;
     data.write_json(CLUSTER, new)
@@ -92,6 +95,7 @@ impl Keyring<'_> {
             has_own_provider: encryption::own_provider(self.options).is_some(),
             apiserver_prefix: self.options.extra(Component::Apiserver).value("etcd-prefix"),
             handover_key: Some(self.handover_key.public.clone()),
+            rotates_account_key: true,
         }
     }
 
@@ -176,6 +180,11 @@ impl Keyring<'_> {
         } else {
             sleep(KEYS_LOADED_AFTER).await;
         }
+        // The controllers have read the key, and hold tokens of it.
+        if old.account_keys.signing() != new.account_keys.signing() {
+            self.reconnect();
+            sleep(KEYS_LOADED_AFTER).await;
+        }
         Ok(())
     }
 
@@ -198,6 +207,10 @@ impl Keyring<'_> {
 
     /// Removes from the store, and so from later backups, what older keys protect or trust.
     async fn clean(&self, record: &Record, secrets: &Secrets) -> Result<()> {
+        let began = fairlead_pki::unix_time();
+        if let Some(key) = secrets.account_keys.new_id()? {
+            token_holders::request_refresh(self.admin, &key).await?;
+        }
         if record.servers_with_own_provider().is_empty() {
             secrets.encryption.rewrite(record, self.admin).await?;
         }
@@ -206,7 +219,7 @@ impl Keyring<'_> {
         }
         // Other clients of an external store may need its history.
         if secrets.has_external_store {
-            return record.mark_cleaned().await;
+            return record.mark_cleaned(began).await;
         }
         let status = record.client.status().await.during("read the store's revision")?;
         sleep(COMPACTION_DELAY).await;
@@ -215,7 +228,7 @@ impl Keyring<'_> {
             Err(error) if error.message().ends_with("required revision has been compacted") => {}
             compacted => drop(compacted.during("compact the store")?),
         }
-        record.mark_cleaned().await
+        record.mark_cleaned(began).await
     }
 
     /// Apiservers only add CAs to the ConfigMap that aggregated API servers read.

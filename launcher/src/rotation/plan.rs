@@ -47,7 +47,7 @@ impl Secrets {
     /// Whether these keys are `earlier`, or have come from them by rotations. Only then may they replace them.
     pub(crate) fn follows(&self, earlier: &Secrets) -> bool {
         self.generation >= earlier.generation
-            && self.service_account_key == earlier.service_account_key
+            && self.account_keys.first() == earlier.account_keys.first()
             && self.encryption.has_keys_of(&earlier.encryption)
             && self.lineage().contains(earlier.ca())
             && self.has_had(&earlier.token())
@@ -67,6 +67,14 @@ impl Secrets {
         }
     }
 
+    pub(crate) fn with_new_account_key(&self) -> Result<Secrets> {
+        Ok(Secrets { account_keys: self.account_keys.with_new()?, ..self.successor() })
+    }
+
+    pub(crate) fn without_old_account_key(&self) -> Result<Secrets> {
+        Ok(Secrets { account_keys: self.account_keys.without_old()?, ..self.successor() })
+    }
+
     pub(crate) fn with_new_encryption_key(&self) -> Result<Secrets> {
         let mut next = self.successor();
         next.encryption.add_key().map(|()| next)
@@ -78,10 +86,13 @@ impl Secrets {
             [secrets.token(), secrets.agent_token()].map(|token| token.bootstrap().chars().take(6).collect::<String>())
         };
         let mut next = self.successor();
+        let is_chosen = server.is_some();
         next.token_secret = server.map_or(hex::encode(random::<32>()?), |token| token.secret);
         // With the same text chosen for both roles, the old servers' token would go on admitting agents.
-        let separate = self.agent_secret.clone().filter(|secret| *secret != self.token().for_agents().secret);
-        next.agent_secret = agent.map(|token| token.secret).or(separate);
+        let derived = [self.token().for_agents().secret, self.generated_agent_secret()];
+        let separate = self.agent_secret.clone().filter(|secret| !derived.contains(secret));
+        let generated = is_chosen.then(|| next.generated_agent_secret());
+        next.agent_secret = agent.map(|token| token.secret).or(separate).or(generated);
         let changes = ids(self).into_iter().zip(ids(&next));
         let History { token_ids, server_token_since, agent_token_since, .. } = &mut next.history;
         for ((old, new), since) in changes.zip([server_token_since, agent_token_since]) {
@@ -105,6 +116,9 @@ impl Secrets {
             next.history.chain.insert(0, link);
             next.history.chain.truncate(CHAIN_MAX);
             return Some(next);
+        }
+        if let Some(account_keys) = self.account_keys.activated() {
+            return Some(Secrets { account_keys, ..next });
         }
         // One more generation ends the hand-over of a new token, which 0.3.0 has even stored under the old one.
         let has_new_token = self.generation > 0 && self.generation == self.history.server_token_since;

@@ -18,7 +18,7 @@ const PREFIX: &str = "/fairlead/";
 pub(crate) const KEYS: &str = "/fairlead/keys";
 /// The [`Handover`] of the last new token.
 const HANDOVER: &str = "/fairlead/handover";
-/// The generation after which the store was last cleared of what older keys protect, as 8 bytes.
+/// The generation after which the store was last cleared of what older keys protect, and the Unix time at which that began; 8 bytes each.
 const CLEANED: &str = "/fairlead/cleaned";
 
 /// What a server reports about itself.
@@ -34,6 +34,9 @@ pub(crate) struct Acknowledgement {
     pub(crate) apiserver_prefix: Option<String>,
     /// The public half of its [`HandoverKey`]. 0.3.0 has none.
     pub(crate) handover_key: Option<String>,
+    /// Whether it can read keys with a rotated ServiceAccount key.
+    #[serde(default)]
+    pub(crate) rotates_account_key: bool,
 }
 
 fn server_key(id: u64) -> String {
@@ -132,6 +135,12 @@ impl Record {
         self.number(CLEANED) == self.generation()
     }
 
+    /// The Unix time at which the holders of tokens were last asked for new ones.
+    pub(crate) fn cleaned_at(&self) -> i64 {
+        let time = self.entry(CLEANED).and_then(|entry| entry.value.get(size_of::<u64>()..)?.first_chunk());
+        time.map_or(0, |bytes| i64::from_be_bytes(*bytes))
+    }
+
     pub(crate) fn secrets(&self, token: &Token) -> Result<Secrets> {
         Secrets::decrypt(encrypted_keys(self.entry(KEYS)), token).map_err(|error| {
             let advice = "use a cluster.json of this cluster from after its last `fairlead token rotate`";
@@ -158,6 +167,10 @@ impl Record {
 
     pub(crate) fn servers_without_encryption(&self) -> Vec<String> {
         self.names(|id| !self.acknowledgement(id).is_some_and(|it| it.wants_encryption))
+    }
+
+    pub(crate) fn servers_with_fixed_account_key(&self) -> Vec<String> {
+        self.names(|id| !self.acknowledgement(id).is_some_and(|it| it.rotates_account_key))
     }
 
     /// Where this server's apiserver keeps its objects.
@@ -214,8 +227,9 @@ impl Record {
         self.put_unless_changed(vec![handover_entry(current, self.recipients().collect())?]).await
     }
 
-    pub(crate) async fn mark_cleaned(&self) -> Result<()> {
-        self.put_unless_changed(vec![kv::put(CLEANED, self.generation().to_be_bytes().to_vec())]).await
+    pub(crate) async fn mark_cleaned(&self, began: i64) -> Result<()> {
+        let value = [self.generation().to_be_bytes(), began.to_be_bytes()].concat();
+        self.put_unless_changed(vec![kv::put(CLEANED, value)]).await
     }
 
     async fn put_unless_changed(&self, puts: Vec<pb::PutRequest>) -> Result<()> {

@@ -107,6 +107,17 @@ fn a_token_that_was_chosen_for_both_roles_is_revoked_for_both() {
 }
 
 #[test]
+fn the_text_of_a_chosen_servers_token_admits_no_agent() {
+    let mut old = secrets();
+    for text in ["the-first-chosen-token", "the-second-chosen-token"] {
+        let new = old.with_new_tokens(Some(Token::chosen(Role::Server, text).unwrap()), None).unwrap();
+        assert!(new.agent_token().secret != Token::chosen(Role::Agent, text).unwrap().secret);
+        assert!(new.agent_token() != old.agent_token());
+        old = new;
+    }
+}
+
+#[test]
 fn keys_of_another_cluster_or_history_do_not_replace_ours() {
     let temporary = tempfile::TempDir::new().unwrap();
     let (data, first) = (&DataDir::open(temporary.path(), Role::Server).unwrap(), secrets());

@@ -36,6 +36,7 @@ mod shared;
 mod shutdown;
 mod shutdown_manager;
 mod status;
+mod token_key;
 mod worker;
 
 pub use fairlead_volume::Usage;

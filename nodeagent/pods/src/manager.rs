@@ -85,6 +85,7 @@ impl PodManager {
                 services,
                 plugins,
                 range::wake_on_changes(shared),
+                Box::pin(crate::token_key::follow(shared)),
                 relist::run(shared, found),
                 dispatch::run(shared, listed),
                 files::maintain_logs(shared)

@@ -1,6 +1,6 @@
 //! The files of configMap, secret, downwardAPI and projected volumes.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fairlead_client::rest::chain;
@@ -22,14 +22,10 @@ const SIZE_MAX: usize = 64 << 20;
 const TOO_LARGE: &str = "the volume's files are larger than 64 MiB";
 const TOKEN_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// A pod's tokens and when to replace them, by audience and lifetime.
-pub(crate) type Tokens = HashMap<(String, i64), (String, Instant)>;
-
 pub(crate) struct Renderer<'a> {
     pub(crate) pod: &'a Pod,
     pub(crate) node: Option<&'a Node>,
     pub(crate) sources: &'a Sources,
-    pub(crate) tokens: &'a mut Tokens,
 }
 
 fn file(data: Vec<u8>, mode: Option<i64>) -> File {
@@ -72,7 +68,7 @@ fn common_user(pod: &Pod) -> Option<u32> {
 }
 
 impl Renderer<'_> {
-    pub(crate) async fn files(&mut self, volume: &Volume) -> Result<Files, String> {
+    pub(crate) async fn files(&self, volume: &Volume) -> Result<Files, String> {
         if let Some(source) = volume.config_map() {
             self.config_map(source.name(), source.items(), source.optional(), source.default_mode()).await
         } else if let Some(source) = volume.secret() {
@@ -129,7 +125,7 @@ impl Renderer<'_> {
         items.iter().map(render).collect()
     }
 
-    async fn projected(&mut self, volume: &ProjectedVolumeSource) -> Result<Files, String> {
+    async fn projected(&self, volume: &ProjectedVolumeSource) -> Result<Files, String> {
         let (mut files, mode) = (Files::new(), volume.default_mode());
         for source in volume.sources() {
             if let Some(source) = source.config_map() {
@@ -154,11 +150,11 @@ impl Renderer<'_> {
     }
 
     /// A token that is bound to the pod, replaced after 80% of its lifetime or a day.
-    async fn token(&mut self, source: &ServiceAccountTokenProjection) -> Result<String, String> {
+    async fn token(&self, source: &ServiceAccountTokenProjection) -> Result<String, String> {
         let seconds = source.expiration_seconds().unwrap_or(3600);
-        let key = (source.audience().to_owned(), seconds);
-        if let Some((token, _)) = self.tokens.get(&key).filter(|(_, refresh_at)| Instant::now() < *refresh_at) {
-            return Ok(token.clone());
+        let (wanted, key) = ((source.audience().to_owned(), seconds), self.sources.token_key());
+        if let Some(token) = self.sources.tokens.current(&wanted, &key) {
+            return Ok(token);
         }
         let pod = self.pod;
         let bound = BoundObjectReference::default().with_api_version("v1").with_kind("Pod");
@@ -174,7 +170,7 @@ impl Renderer<'_> {
         let lifetime = Duration::from_secs(seconds.unsigned_abs()).min(granted.unwrap_or(Duration::MAX));
         let age = (lifetime / 5 * 4).clamp(Duration::from_secs(10), TOKEN_AGE_MAX);
         let token = response.status().token().to_owned();
-        self.tokens.insert(key, (token.clone(), Instant::now() + age));
+        self.sources.tokens.insert(wanted, token.clone(), Instant::now() + age, key);
         Ok(token)
     }
 }

@@ -18,6 +18,7 @@ mod plugins;
 mod pod;
 mod sources;
 mod subpath;
+mod tokens;
 mod usage;
 
 pub use fairlead_csi::VolumeStats;

@@ -13,7 +13,7 @@ use fairlead_typed::core_v1::{EmptyDirVolumeSource, Node, Pod, Volume};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::content::{Renderer, Tokens};
+use crate::content::Renderer;
 use crate::nfs::Export;
 use crate::plugins::Plugins;
 use crate::sources::Sources;
@@ -52,7 +52,6 @@ pub struct PodVolumes {
     directory: Option<PathBuf>,
     sources: Sources,
     plugins: Option<Plugins>,
-    tokens: Tokens,
     mounted: Arc<MountedVolumes>,
     /// Held by file system work, which goes on when the call that began it is dropped.
     writing: Arc<Mutex<()>>,
@@ -113,14 +112,7 @@ fn prepare(path: &Path, medium: Medium, group: Option<u32>) -> io::Result<()> {
 impl PodVolumes {
     /// Volumes in a pod's `directory`. Without one, references are checked but no file is touched and no token is requested.
     pub fn new(directory: Option<PathBuf>, sources: Sources) -> PodVolumes {
-        PodVolumes {
-            directory,
-            sources,
-            plugins: None,
-            tokens: Tokens::new(),
-            mounted: Arc::default(),
-            writing: Arc::default(),
-        }
+        PodVolumes { directory, sources, plugins: None, mounted: Arc::default(), writing: Arc::default() }
     }
 
     /// With the node's plugins, which CSI volumes and provisioned local volumes need.
@@ -162,7 +154,7 @@ impl PodVolumes {
 
     /// When [`PodVolumes::sync`] must run again to replace a token.
     pub fn refresh_at(&self) -> Option<Instant> {
-        self.tokens.values().map(|(_, at)| *at).min()
+        self.sources.tokens.refresh_at()
     }
 
     /// Waits for the file system work of a [`PodVolumes::sync`] that was cancelled.
@@ -194,7 +186,7 @@ impl PodVolumes {
         self.directory.clone().unwrap_or_default().join(format!("volumes/kubernetes.io~{plugin}/{name}"))
     }
 
-    async fn set_up(&mut self, volume: &Volume, pod: &Pod, node: Option<&Node>) -> Result<Mounted, String> {
+    async fn set_up(&self, volume: &Volume, pod: &Pod, node: Option<&Node>) -> Result<Mounted, String> {
         if let Some(plugin) = content_plugin(volume) {
             self.content(plugin, volume, pod, node).await
         } else if let Some(source) = volume.empty_dir() {
@@ -229,13 +221,7 @@ impl PodVolumes {
         }
     }
 
-    async fn content(
-        &mut self,
-        plugin: &str,
-        volume: &Volume,
-        pod: &Pod,
-        node: Option<&Node>,
-    ) -> Result<Mounted, String> {
+    async fn content(&self, plugin: &str, volume: &Volume, pod: &Pod, node: Option<&Node>) -> Result<Mounted, String> {
         let (path, group) = (self.path(plugin, volume.name()), fs_group(pod));
         let mounted = Mounted { path: path.clone(), read_only: true, is_managed: true, ..Mounted::default() };
         let has_token =
@@ -243,7 +229,7 @@ impl PodVolumes {
         if has_token && self.directory.is_none() {
             return Ok(mounted);
         }
-        let files = Renderer { pod, node, sources: &self.sources, tokens: &mut self.tokens }.files(volume).await?;
+        let files = Renderer { pod, node, sources: &self.sources }.files(volume).await?;
         let medium = if plugin == "configmap" { Medium::Disk } else { Medium::Memory(None) };
         let write = move || prepare(&path, medium, group).and_then(|()| atomic::write(&path, &files, group));
         self.on_disk(write).await.map(|()| mounted)

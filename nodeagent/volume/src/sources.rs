@@ -13,6 +13,8 @@ use fairlead_typed::ResourceKind;
 use tokio::sync::{Notify, watch};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::tokens::{NodeTokens, PodTokens};
+
 /// The resource, the namespace and the name.
 type Key = (&'static str, String, String);
 
@@ -22,7 +24,7 @@ type State = Option<Result<Option<Arc<Object>>, String>>;
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_MAX: Duration = Duration::from_secs(30);
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -98,17 +100,24 @@ async fn follow(api: rest::Api, name: String, published: Arc<Published>) {
 pub struct SourceCache {
     client: Client,
     watched: Arc<Mutex<HashMap<Key, Weak<Watched>>>>,
+    tokens: Arc<Mutex<NodeTokens>>,
 }
 
 impl SourceCache {
     /// A cache that watches nothing yet.
     pub fn new(client: Client) -> SourceCache {
-        SourceCache { client, watched: Arc::default() }
+        SourceCache { client, watched: Arc::default(), tokens: Arc::default() }
+    }
+
+    /// Has all pods replace the tokens that they have requested before `key` was first given. Returns whether they have.
+    pub fn set_token_key(&self, key: &str) -> bool {
+        lock(&self.tokens).set_key(key)
     }
 
     /// The view of one pod in `namespace`.
     pub fn for_pod(&self, namespace: &str) -> Sources {
-        Sources { cache: self.clone(), namespace: namespace.into(), held: Arc::default(), changed: Arc::default() }
+        let (held, changed, tokens) = Default::default();
+        Sources { cache: self.clone(), namespace: namespace.into(), held, changed, tokens }
     }
 
     fn watch<K: ResourceKind>(&self, key: &Key) -> Arc<Watched> {
@@ -133,11 +142,17 @@ pub struct Sources {
     namespace: String,
     held: Arc<Mutex<HashMap<Key, Arc<Watched>>>>,
     changed: Arc<Notify>,
+    pub(crate) tokens: Arc<PodTokens>,
 }
 
 impl Sources {
     pub(crate) fn client(&self) -> &Client {
         &self.cache.client
+    }
+
+    /// The value of [`SourceCache::set_token_key`].
+    pub(crate) fn token_key(&self) -> String {
+        lock(&self.cache.tokens).subscribe(&self.tokens)
     }
 
     fn subscribe<K: ResourceKind>(&self, name: &str) -> watch::Receiver<State> {
@@ -170,13 +185,17 @@ impl Sources {
         }
     }
 
-    /// Waits until an object that was read has changed. Cancel safe.
+    /// Waits until an object that was read has changed, or the key of tokens. Cancel safe.
     pub async fn changed(&self) {
-        self.changed.notified().await;
+        tokio::select! {
+            () = self.changed.notified() => {}
+            () = self.tokens.changed.notified() => {}
+        }
     }
 
     /// Stops watching for this pod.
     pub fn release(&self) {
         lock(&self.held).clear();
+        self.tokens.clear();
     }
 }

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use fairlead_apiserver_base::metrics::Access;
 
+use super::service_account::OldKeyUses;
 use super::{Authenticated, Authenticator, Known, Peer, Refused, Tokens, headers};
 use crate::call::Call;
 use crate::expiring::{Expiring, Key};
@@ -41,18 +43,28 @@ pub struct Bearer {
     /// What tokens must be for to be taken from requests.
     pub(super) audiences: Vec<String>,
     known: Expiring<Known>,
+    old_key_uses: Option<OldKeyUses>,
 }
 
 impl Bearer {
     /// Asks these; the apiserver's audiences are those that a request's token must hold for.
     pub fn new(tokens: TokenChain, audiences: Vec<String>) -> Bearer {
-        Bearer { tokens, audiences, known: Expiring::new(KNOWN_MAX) }
+        Bearer { tokens, audiences, known: Expiring::new(KNOWN_MAX), old_key_uses: None }
     }
-}
 
-#[async_trait]
-impl Tokens for Bearer {
-    async fn know(&self, token: &str, audiences: &[String]) -> Result<Option<Known>, Refused> {
+    /// Also reports who uses a token of an old key.
+    #[must_use]
+    pub fn counted(self, metrics: &Access) -> Bearer {
+        Bearer { old_key_uses: Some(OldKeyUses::new(metrics)), ..self }
+    }
+
+    fn record_use(&self, known: &Known) {
+        if let Some((uses, holder)) = self.old_key_uses.as_ref().zip(known.old_key.as_ref()) {
+            uses.record(holder, fairlead_client::clock::now().seconds);
+        }
+    }
+
+    async fn look_up(&self, token: &str, audiences: &[String]) -> Result<Option<Known>, Refused> {
         let key = Key::of([token].into_iter().chain(audiences.iter().map(String::as_str)));
         if let Some(known) = self.known.get(&key) {
             return Ok(Some(known));
@@ -66,12 +78,21 @@ impl Tokens for Bearer {
 }
 
 #[async_trait]
+impl Tokens for Bearer {
+    async fn know(&self, token: &str, audiences: &[String]) -> Result<Option<Known>, Refused> {
+        Ok(self.look_up(token, audiences).await?.inspect(|known| self.record_use(known)))
+    }
+}
+
+#[async_trait]
 impl Authenticator for Bearer {
     async fn authenticate(&self, head: &http::request::Parts, _: &Peer) -> Result<Option<Authenticated>, Refused> {
         let Some(token) = headers::token(&head.headers)? else { return Ok(None) };
-        let known = self.know(&token, &self.audiences).await?;
+        let known = self.look_up(&token, &self.audiences).await?;
         let known = known.ok_or_else(|| Refused::because("invalid bearer token"))?;
+        // The repeated check of an open request has no call. It is no use of the token: the client may have a new one by now.
         if let Some(call) = head.extensions.get::<Arc<Call>>() {
+            self.record_use(&known);
             known.warnings.into_iter().for_each(|text| call.warn(text));
             known.annotations.into_iter().for_each(|(key, value)| call.annotate(key, value));
         }

@@ -88,12 +88,15 @@ pub struct Known {
     pub warnings: Vec<String>,
     /// What the audit log is to say: key and value.
     pub annotations: Vec<(String, String)>,
+    /// Set for a ServiceAccount's token whose key no longer signs.
+    pub old_key: Option<service_account::OldKeyHolder>,
 }
 
 impl Known {
     /// One about whom there is nothing to say.
     pub fn of(user: User, audiences: Vec<String>) -> Known {
-        Known { authenticated: Authenticated { user, audiences }, warnings: Vec::new(), annotations: Vec::new() }
+        let authenticated = Authenticated { user, audiences };
+        Known { authenticated, warnings: Vec::new(), annotations: Vec::new(), old_key: None }
     }
 }
 

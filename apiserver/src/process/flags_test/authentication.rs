@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::harness::{Apiserver, Checks};
 use crate::authn::jwt::testing::{key, pem};
-use crate::authn::service_account::{Discovery, PrivateKey};
+use crate::authn::service_account::{Discovery, KeySet, Keys, PrivateKey};
 use crate::remote::Remote;
 use crate::remote::mock::{self, Ca, Call, Mock, eventually};
 
@@ -146,14 +146,14 @@ pub(super) async fn service_account_flags(checks: &Checks) {
 
 pub(super) async fn oidc_flags(checks: &Checks) {
     let key = key();
-    let public = key.public.clone();
+    let keys = Keys::new(KeySet { signing: key.clone(), trusted: vec![key.public.clone()] });
     let issuer = Mock::https(&checks.ca, move |call: Call| {
         let host = call.headers["host"].to_str().unwrap();
-        let documents = Discovery::new(&format!("https://{host}"), "", host, std::slice::from_ref(&public)).unwrap();
+        let documents = Discovery::new(&format!("https://{host}"), "", host, keys.clone()).unwrap();
         std::future::ready(mock::json(if call.path.ends_with("jwks") {
-            documents.keys
+            documents.keys()
         } else {
-            documents.configuration
+            documents.configuration()
         }))
     })
     .await;

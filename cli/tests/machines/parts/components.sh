@@ -27,6 +27,11 @@ run_nodeagent 4
 step 'an application'
 check_application first first
 
+step 'the store does not show a Secret'
+on 4 'kubectl create secret generic precious --from-literal=value=only-in-a-secret' >/dev/null
+prints 4 'kubectl get secret precious -o jsonpath={.data.value} | base64 -d' only-in-a-secret
+on 1 'etcdctl get /registry/secrets/default/precious' | grep -a k8s:enc:secretbox >/dev/null
+
 step "no component has an administrator's rights"
 configs=$(find cluster/n? -name '*kubeconfig')
 [ "$(wc -l <<<"$configs")" = 6 ] || fail "unexpected kubeconfigs: $configs"

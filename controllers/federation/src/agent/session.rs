@@ -12,6 +12,7 @@ use fairlead_api::object::{Map, Object};
 use fairlead_client::cache::{Change, Reflector};
 use fairlead_client::clock;
 use fairlead_client::rest::{self, Client, Event, Patch, Selection};
+use fairlead_client::token_refresh;
 use fairlead_client::typed::{Api, resource};
 use fairlead_federation_api::{MEMBER, encode};
 use fairlead_typed::coordination_v1::Lease;
@@ -138,6 +139,17 @@ impl Agent {
         let opening = Heartbeat::open(self, &hub, member);
         let mut heartbeat =
             timeout_at(Instant::now() + self.settings.lease / 4, opening).await.map_err(|_| timed_out())??;
+        // The request changes the Lease, which ends the session before. The next heartbeat carries the confirmation.
+        if let Some(key) = heartbeat.lease.annotation(token_refresh::REQUESTED).map(str::to_owned) {
+            if key == credentials.key {
+                heartbeat.lease.meta_mut().annotations_mut().insert(token_refresh::CONFIRMED, key);
+            } else {
+                match membership::renew(self.client(), &hub, &credentials, &key).await {
+                    Ok(()) => return Err(Error::Invalid("the hub has issued new credentials".into())),
+                    Err(error) => tracing::warn!(error = rest::chain(&error), "cannot renew the credentials"),
+                }
+            }
+        }
         let works = &hub.api(&resource::<Work>()).within(&member_namespace(member));
         if heartbeat.lease.annotation(HELD).is_some() {
             tracing::warn!("the hub was restored from a backup; taking no orders until `fairlead federation resume`");
@@ -175,7 +187,7 @@ impl Agent {
     async fn keep_credentials(&self, hub: &Client, first: &Token) -> Infallible {
         loop {
             let current = self.credentials().unwrap_or_else(|_| first.clone());
-            if let Err(error) = membership::renew(self.client(), hub, &current).await {
+            if let Err(error) = membership::renew(self.client(), hub, &current, &current.key).await {
                 tracing::warn!(error = rest::chain(&error), "cannot renew the credentials");
             }
             sleep(RENEWAL_INTERVAL).await;

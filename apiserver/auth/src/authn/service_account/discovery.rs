@@ -5,7 +5,8 @@
 use http::Uri;
 use serde::Serialize;
 
-use super::super::jwt::{Jwk, PublicKey};
+use super::super::jwt::Jwk;
+use super::Keys;
 
 /// Where the document about the issuer is served.
 pub const CONFIGURATION_PATH: &str = "/.well-known/openid-configuration";
@@ -17,14 +18,15 @@ pub const KEYS_PATH: &str = "/openid/v1/jwks";
 #[error("{0:?} must be an https URL without a query for OpenID discovery")]
 pub struct NoDiscovery(String);
 
-/// The documents, as they are served.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Makes the documents from the current keys.
+#[derive(Clone, Debug)]
 pub struct Discovery {
-    /// For [`CONFIGURATION_PATH`], as `application/json`.
-    pub configuration: String,
-    /// For [`KEYS_PATH`], as `application/jwk-set+json`.
-    pub keys: String,
+    issuer: String,
+    keys_url: String,
+    keys: Keys,
 }
+
+const JSON: &str = "structs of texts are JSON";
 
 #[derive(Serialize)]
 struct Configuration<'d> {
@@ -36,7 +38,7 @@ struct Configuration<'d> {
 }
 
 #[derive(Serialize)]
-struct Keys<'d> {
+struct Jwks<'d> {
     keys: Vec<&'d Jwk>,
 }
 
@@ -45,7 +47,7 @@ impl Discovery {
     ///
     /// # Errors
     /// [`NoDiscovery`] when one of the URLs is none.
-    pub fn new(issuer: &str, keys_url: &str, address: &str, keys: &[PublicKey]) -> Result<Discovery, NoDiscovery> {
+    pub fn new(issuer: &str, keys_url: &str, address: &str, keys: Keys) -> Result<Discovery, NoDiscovery> {
         let own = format!("https://{address}{KEYS_PATH}");
         let keys_url = if keys_url.is_empty() { &own } else { keys_url };
         for url in [issuer, keys_url] {
@@ -54,22 +56,30 @@ impl Discovery {
                 return Err(NoDiscovery(url.to_owned()));
             }
         }
-        let keys: Vec<_> = keys.iter().filter_map(|key| key.jwk.as_ref()).collect();
-        let mut algorithms: Vec<_> = keys.iter().map(|key| key.alg).collect();
+        Ok(Discovery { issuer: issuer.to_owned(), keys_url: keys_url.to_owned(), keys })
+    }
+
+    /// For [`KEYS_PATH`], as `application/jwk-set+json`.
+    pub fn keys(&self) -> String {
+        let current = self.keys.current();
+        let keys = current.trusted.iter().filter_map(|key| key.jwk.as_ref()).collect();
+        serde_json::to_string(&Jwks { keys }).expect(JSON)
+    }
+
+    /// For [`CONFIGURATION_PATH`], as `application/json`.
+    pub fn configuration(&self) -> String {
+        let current = self.keys.current();
+        let mut algorithms: Vec<_> = current.trusted.iter().filter_map(|key| Some(key.jwk.as_ref()?.alg)).collect();
         algorithms.sort_unstable();
         algorithms.dedup();
         let configuration = Configuration {
-            issuer,
-            jwks_uri: keys_url,
+            issuer: &self.issuer,
+            jwks_uri: &self.keys_url,
             response_types_supported: ["id_token"],
             subject_types_supported: ["public"],
             id_token_signing_alg_values_supported: algorithms,
         };
-        let json = "structs of texts are JSON";
-        Ok(Discovery {
-            configuration: serde_json::to_string(&configuration).expect(json),
-            keys: serde_json::to_string(&Keys { keys }).expect(json),
-        })
+        serde_json::to_string(&configuration).expect(JSON)
     }
 }
 
@@ -80,17 +90,19 @@ mod tests {
 
     #[test]
     fn documents_read_as_upstreams() {
-        let key = key().public;
-        let found = Discovery::new("https://issuer", "", "1.2.3.4:6443", std::slice::from_ref(&key)).unwrap();
+        let signing = key();
+        let key = signing.public.clone();
+        let keys = Keys::new(super::super::KeySet { signing, trusted: vec![key.clone()] });
+        let found = Discovery::new("https://issuer", "", "1.2.3.4:6443", keys.clone()).unwrap();
         assert_eq!(
-            found.configuration,
+            found.configuration(),
             r#"{"issuer":"https://issuer","jwks_uri":"https://1.2.3.4:6443/openid/v1/jwks","response_types_supported":["id_token"],"subject_types_supported":["public"],"id_token_signing_alg_values_supported":["ES256"]}"#
         );
         let head =
             format!(r#"{{"keys":[{{"use":"sig","kty":"EC","kid":"{}","crv":"P-256","alg":"ES256","x":""#, key.id);
-        assert!(found.keys.starts_with(&head), "{}", found.keys);
+        assert!(found.keys().starts_with(&head), "{}", found.keys());
         for issuer in ["kubernetes", "http://a", "https://a?b", "https://a#b"] {
-            assert!(Discovery::new(issuer, "", "a", &[]).is_err(), "{issuer}");
+            assert!(Discovery::new(issuer, "", "a", keys.clone()).is_err(), "{issuer}");
         }
     }
 }

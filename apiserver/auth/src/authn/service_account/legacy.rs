@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use fairlead_api::object::{Object, Value};
 use fairlead_api::time::{Instant, Precision};
+use fairlead_client::token_refresh::PREVIOUS_TOKEN;
 use serde::Deserialize;
 
 use super::claims::{ACCOUNTS, Reference, SECRETS, find, user};
@@ -27,11 +28,11 @@ const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
 pub(super) struct Claims {
     sub: String,
     #[serde(rename = "kubernetes.io/serviceaccount/namespace")]
-    namespace: String,
+    pub(super) namespace: String,
     #[serde(rename = "kubernetes.io/serviceaccount/secret.name")]
     secret: String,
     #[serde(rename = "kubernetes.io/serviceaccount/service-account.name")]
-    account: String,
+    pub(super) account: String,
     #[serde(rename = "kubernetes.io/serviceaccount/service-account.uid")]
     uid: String,
 }
@@ -76,7 +77,8 @@ impl Claims {
         let found = found.filter(|secret| secret.deletion_timestamp().is_none());
         let found = found.ok_or_else(|| Refused::revoked("Token has been invalidated"))?;
         // Digests are compared, so that time tells nothing about the token.
-        if data(&found, "token").map(|kept| Key::of([kept])) != Some(Key::of([token])) {
+        let holds = |entry| data(&found, entry).map(|kept| Key::of([kept])) == Some(Key::of([token]));
+        if !(holds("token") || holds(PREVIOUS_TOKEN)) {
             return Err(Refused::revoked("Token does not match server's copy"));
         }
         let reference = Reference { name: account.clone(), uid: self.uid.clone() };

@@ -6,6 +6,7 @@
 
 mod claims;
 mod discovery;
+mod keys;
 mod legacy;
 mod request;
 
@@ -22,6 +23,8 @@ use crate::world::World;
 
 pub use super::jwt::{BadKey, PrivateKey, PublicKey};
 pub use discovery::{CONFIGURATION_PATH, Discovery, KEYS_PATH, NoDiscovery};
+pub(crate) use keys::OldKeyUses;
+pub use keys::{KeySet, Keys, OldKeyHolder};
 pub use request::{Issuer, TokenRequests};
 
 /// Knows service accounts by their tokens.
@@ -30,7 +33,7 @@ pub struct ServiceAccounts {
     /// Whose tokens are taken; new ones are made by the first.
     pub issuers: Vec<String>,
     /// Keys that may have signed them.
-    pub keys: Vec<PublicKey>,
+    pub keys: Keys,
     /// The apiserver's own audiences, for which tokens hold that name none.
     pub audiences: Vec<String>,
     /// Where accounts, and what tokens are bound to, are.
@@ -65,15 +68,23 @@ impl ServiceAccounts {
         let Some(id) = jwt::key_id(token).filter(|_| is_legacy || self.issuers.contains(&issuer)) else {
             return Ok(None);
         };
-        let keys = self.keys.iter().filter(|key| id.is_empty() || key.id == id);
-        let now = self.world.now();
+        let (current, now) = (self.keys.current(), self.world.now());
+        let keys: Vec<_> = current.trusted.iter().filter(|key| id.is_empty() || key.id == id).collect();
+        if keys.is_empty() {
+            return Err(Refused::revoked("invalid signature, no keys found"));
+        }
+        let old_key = |namespace: &str, account: &str, pod: &str| {
+            let is_old = !id.is_empty() && id != current.signing.public.id;
+            is_old.then(|| OldKeyHolder([id.as_str(), namespace, account, pod].map(str::to_owned)))
+        };
         if is_legacy {
             let claims: legacy::Claims = jwt::proved(token, keys)?;
-            let held = self.held(&[], audiences)?;
-            if !lookup {
-                return claims.without_lookup(held).map(Some);
-            }
-            return claims.know(token, held, &*self.objects, now).await.map(Some);
+            let (held, old_key) = (self.held(&[], audiences)?, old_key(&claims.namespace, &claims.account, ""));
+            let known = match lookup {
+                true => claims.know(token, held, &*self.objects, now).await?,
+                false => claims.without_lookup(held)?,
+            };
+            return Ok(Some(Known { old_key, ..known }));
         }
         let claims: Claims = jwt::proved(token, keys)?;
         let held = self.held(&claims.aud, audiences)?;
@@ -81,7 +92,9 @@ impl ServiceAccounts {
         let user = claims.check_objects(&*self.objects, now.seconds).await;
         let is_revoked = user.as_ref().is_err_and(|it| it.is_revoked);
         claims.check_times(now.seconds).map_err(|late| Refused { is_revoked, ..late })?;
-        let mut known = Known::of(user?, held);
+        let (mut known, bound) = (Known::of(user?, held), &claims.bound);
+        let pod = bound.pod.as_ref().map_or("", |pod| &pod.name);
+        known.old_key = old_key(&bound.namespace, &bound.serviceaccount.name, pod);
         if let Some(late) = claims.bound.warnafter.map(|due| now.seconds - due).filter(|late| *late > 0) {
             let said = format!("subject: {}, seconds after warning threshold: {late}", claims.sub);
             known.annotations.push(("authentication.k8s.io/stale-token".to_owned(), said));

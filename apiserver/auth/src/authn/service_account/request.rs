@@ -14,9 +14,9 @@ use fairlead_api::text::quote;
 use fairlead_api::time::{Instant, Precision};
 use fairlead_api::user::User;
 
+use super::Keys;
 use super::claims::{ACCOUNTS, Bound, Claims, NODES, PODS, Reference, SECRETS};
 use crate::answer::Answer;
-use crate::authn::jwt::PrivateKey;
 use crate::objects::Objects;
 use crate::request::Info;
 use crate::world::{self, World};
@@ -34,7 +34,7 @@ pub struct Issuer {
     /// As tokens name it.
     pub url: String,
     /// Signs them.
-    pub key: PrivateKey,
+    pub keys: Keys,
 }
 
 /// Answers requests for tokens.
@@ -208,7 +208,7 @@ impl TokenRequests {
             sub: format!("system:serviceaccount:{}:{}", bound.namespace, bound.serviceaccount.name),
             bound,
         };
-        let signed = self.issuer.key.sign(&claims);
+        let signed = self.issuer.keys.current().signing.sign(&claims);
         signed.map_err(|error| Status::internal(&format!("failed to generate token: {error}")))
     }
 }

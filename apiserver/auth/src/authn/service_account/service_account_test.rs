@@ -58,15 +58,17 @@ async fn cluster() -> Cluster {
     let (objects, clock, key) = (Memory::default(), Arc::new(Clock(AtomicI64::new(1_700_000_000))), key());
     create(&objects, OBJECTS).await;
     let (url, audiences) = ("https://us".to_owned(), vec!["https://us".to_owned()]);
+    let keys =
+        Keys::new(KeySet { trusted: vec![super::super::jwt::testing::key().public, key.public.clone()], signing: key });
     let accounts = ServiceAccounts {
         issuers: vec![url.clone(), "https://formerly".to_owned()],
-        keys: vec![super::super::jwt::testing::key().public, key.public.clone()],
+        keys: keys.clone(),
         audiences: audiences.clone(),
         objects: Arc::new(objects.clone()),
         world: Arc::clone(&clock) as Arc<dyn World>,
     };
     let requests = TokenRequests {
-        issuer: Issuer { url, key },
+        issuer: Issuer { url, keys },
         audiences,
         expiration_seconds_max: None,
         extend: true,
@@ -191,7 +193,7 @@ async fn forged_foreign_and_malformed_tokens_are_refused() {
         claims[field] = value;
         claims
     };
-    let signed = |claims: &serde_json::Value| cluster.requests.issuer.key.sign(claims).unwrap();
+    let signed = |claims: &serde_json::Value| cluster.requests.issuer.keys.current().signing.sign(claims).unwrap();
     assert!(cluster.known(&signed(&good)).await.is_ok());
     assert!(cluster.known(&signed(&with("iss", json!("https://formerly")))).await.is_ok());
     for (token, expected) in [
@@ -250,7 +252,7 @@ async fn bad_requests_are_refused_with_upstreams_words() {
 #[tokio::test]
 async fn a_token_in_a_secret_is_known_as_long_as_it_lies_there() {
     let cluster = cluster().await;
-    let token = cluster.requests.issuer.key.sign(&json!({
+    let token = cluster.requests.issuer.keys.current().signing.sign(&json!({
         "iss": "kubernetes/serviceaccount", "sub": "system:serviceaccount:a:bot",
         "kubernetes.io/serviceaccount/namespace": "a",
         "kubernetes.io/serviceaccount/secret.name": "old",
