@@ -17,6 +17,7 @@ use ipnet::IpNet;
 use crate::config::shared::{DEFAULT_DOMAIN, Shared};
 use crate::error::{During as _, Result};
 use crate::host::{APISERVER_PORT, LOOPBACK, https};
+use crate::objects::AGENTS;
 use crate::options::ServerOptions;
 use crate::secrets::{Ca, Secrets};
 use crate::state::{CLUSTER, DataDir, ServerState, keep_aside};
@@ -117,14 +118,14 @@ impl Certificates<'_> {
         }
         ensure("front-proxy-client", Ca::FrontProxy, Subject::client(FRONT_PROXY_USER, None))?;
         ensure("node-client", Ca::Kubernetes, Subject::client(NODE_CLIENT_USER, MASTERS))?;
-        let (local, node) = (https(LOOPBACK, APISERVER_PORT), format!("system:node:{}", state.name));
+        let (local, node) = (https(LOOPBACK, APISERVER_PORT), format!("fairlead:server:{}", state.name));
         for (name, user, group, server, file) in [
             ("admin", "kubernetes-admin", MASTERS, &https(state.address, APISERVER_PORT), ADMIN_KUBECONFIG),
             ("controllers", "system:kube-controller-manager", None, &local, "pki/controllers.kubeconfig"),
             ("scheduler", "system:kube-scheduler", None, &local, "pki/scheduler.kubeconfig"),
             ("cloud", "cloud-controller-manager", MASTERS, &local, "pki/cloud.kubeconfig"),
             ("federation", "fairlead-federation", MASTERS, &local, "pki/federation.kubeconfig"),
-            ("bootstrap", &node, Some("system:nodes"), &local, BOOTSTRAP_KUBECONFIG),
+            ("bootstrap", &node, Some(AGENTS), &local, BOOTSTRAP_KUBECONFIG),
         ] {
             if name == "federation" && !secrets.is_hub {
                 continue;

@@ -7,6 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fairlead_api::object::Object;
 use fairlead_client::rest::{Client, DeleteOptions, ListOptions};
 use fairlead_client::typed::Api;
+use fairlead_nodeagent::NODE_KEY;
 use fairlead_typed::core_v1::{ConfigMap, Namespace, Node, Secret};
 use fairlead_typed::rbac_v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject};
 use fairlead_typed::{Bytes, Kind as _, ResourceKind};
@@ -253,19 +254,24 @@ pub(crate) async fn check_hub(client: &Client) -> Result<()> {
     namespace.map(drop).ok_or_else(|| Error::transient(format_args!("the namespace {name} does not exist yet")))
 }
 
-/// Gives a server's Node the roles that it has under k3s, which a node may not give itself.
-pub(crate) async fn label_roles(client: &Client, name: &str, runs_store: bool) -> Result<()> {
+/// Gives a server's Node the roles that it has under k3s, which a node may not give itself. It also names this machine's `key`,
+/// since a server may take the place of a lost one.
+pub(crate) async fn claim_node(client: &Client, name: &str, runs_store: bool, key: Option<String>) -> Result<()> {
     let roles = ["node-role.kubernetes.io/control-plane"]
         .into_iter()
         .chain(runs_store.then_some("node-role.kubernetes.io/etcd"));
     let api = Api::<Node>::new(client);
     let Some(mut node) = api.get(name).await.during("read the Node")? else { return Ok(()) };
     let missing: Vec<_> = roles.filter(|role| node.label(role).is_none()).collect();
-    if missing.is_empty() || node.label(SERVER_LABEL).is_none() {
+    let key = key.filter(|key| node.annotation(NODE_KEY) != Some(key));
+    if (missing.is_empty() && key.is_none()) || node.label(SERVER_LABEL).is_none() {
         return Ok(());
     }
     for role in missing {
         node.meta_mut().labels_mut().insert(role, "true");
+    }
+    if let Some(key) = key {
+        node.meta_mut().annotations_mut().insert(NODE_KEY, key);
     }
     api.update(&node).await.map(drop).during("update the Node")
 }

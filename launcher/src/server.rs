@@ -250,7 +250,10 @@ async fn serve(
         };
         let (manifests, authorities) =
             (data.file("manifests"), async || Ok(Authorities::of(&keyring.secrets.borrow())));
-        let label = async || objects::label_roles(&admin, &state.name, datastore.is_none()).await;
+        let label = async || {
+            let key = fairlead_nodeagent::stored_key_id(&data.file("pki/node"));
+            objects::claim_node(&admin, &state.name, datastore.is_none(), key).await
+        };
         let reinstate = async || removed_servers::set(&admin, state.address, false).await;
         let has_archive = datastore.is_none() && archive::location(options).is_some();
         tokio::select! {
@@ -267,7 +270,7 @@ async fn serve(
             never = archive_health::follow(data, &admin, &state.name, state.address), if has_archive => match never {},
             result = network => result,
             result = pool_notice => result,
-            () = approver::run(&admin) => Err(Error::permanent("the approver of the nodes' certificates has ended")),
+            () = approver::run(&admin, options.certificate_lifetime) => Err(Error::permanent("the approver of the nodes' certificates has ended")),
         }
     };
     tokio::select! {

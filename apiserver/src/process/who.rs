@@ -21,7 +21,9 @@ use crate::authn::service_account::{
 };
 use crate::authn::token_file::TokenFile;
 use crate::authn::webhook::WebhookTokens;
-use crate::authn::{Anonymous, Authenticator, Bearer, Cached, Chain, Changing, FrontProxy, TokenChain, Tokens};
+use crate::authn::{
+    Anonymous, Authenticator, Bearer, Cached, Chain, Changing, FrontProxy, NodeCertificates, TokenChain, Tokens,
+};
 use crate::authz::{AccessReview, Authorizer, RulesReview, Whose};
 use crate::bootstrap::ReloadedCas;
 use crate::config::{Authentication, RequestHeader};
@@ -129,7 +131,8 @@ pub(super) fn authentication(settings: &Authentication, around: &Around<'_>, tas
         let authorities = authorities("client-ca-file", path, &world, tasks)?;
         cas.client = Some(authorities.clone());
         let certificates = Certificates::new(authorities);
-        authenticators.push(Arc::new(certificates.counted(&metrics.access)));
+        authenticators
+            .push(Arc::new(NodeCertificates::new(certificates.counted(&metrics.access), Arc::clone(objects))));
     }
     authenticators.push(Arc::clone(&bearer) as Arc<dyn Authenticator>);
     let answers = answers(authorizer, bearer, requests, world);

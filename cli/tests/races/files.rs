@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use fairlead_apiserver::authn::jwt::testing::key;
-use fairlead_apiserver::authn::service_account::{Discovery, PrivateKey, PublicKey};
+use fairlead_apiserver::authn::service_account::{Discovery, KeySet, Keys, PrivateKey};
 use fairlead_apiserver_base::remote::Remote;
 use fairlead_apiserver_base::remote::mock::{self, Ca, Call, Leaf, Mock};
 use serde_json::{Value, json};
@@ -103,15 +103,16 @@ async fn handshakes_succeed_while_the_serving_certificate_and_the_client_cas_cha
 }
 
 /// An OpenID issuer with this key, and an authorization webhook that allows the path at which it is called.
-fn identity_provider(key: &PublicKey, call: &Call) -> mock::Reply {
+fn identity_provider(key: &PrivateKey, call: &Call) -> mock::Reply {
     if call.path.starts_with("/round") {
         let mut review: Value = serde_json::from_str(&call.body).ok()?;
         review["status"] = json!({"allowed": review["spec"]["nonResourceAttributes"]["path"] == call.path});
         return mock::json(review);
     }
     let host = call.headers.get("host")?.to_str().ok()?;
-    let documents = Discovery::new(&format!("https://{host}"), "", host, std::slice::from_ref(key)).ok()?;
-    mock::json(if call.path.ends_with("jwks") { documents.keys } else { documents.configuration })
+    let keys = Keys::new(KeySet { signing: key.clone(), trusted: vec![key.public.clone()] });
+    let documents = Discovery::new(&format!("https://{host}"), "", host, keys).ok()?;
+    mock::json(if call.path.ends_with("jwks") { documents.keys() } else { documents.configuration() })
 }
 
 /// Names users `round-<round>:…`, and lets them get `/round-<round>`.
@@ -140,8 +141,8 @@ fn write_access(files: &Files, provider: &Mock, round: usize) -> Result<()> {
 #[tokio::test]
 async fn users_keep_their_access_while_authentication_and_authorization_are_reloaded() -> Result<()> {
     let (files, issuers_key, other_key, issued) = (Files::new()?, key(), key(), Cell::new(0_usize));
-    let public = issuers_key.public.clone();
-    let provider = Mock::https(&files.ca, move |call: Call| ready(identity_provider(&public, &call))).await;
+    let published = issuers_key.clone();
+    let provider = Mock::https(&files.ca, move |call: Call| ready(identity_provider(&published, &call))).await;
     write_access(&files, &provider, 0)?;
     let flags = "--authentication-config=authentication --authorization-config=authorization";
     let server = Apiserver::start(&files, flags).await?;

@@ -11,8 +11,12 @@ use fairlead_typed::core_v1::{Node, Secret};
 use fairlead_typed::rbac_v1::ClusterRoleBinding;
 use x509_parser::prelude::{FromDer as _, X509CertificationRequest};
 
+use super::deletions;
 use crate::error::{During as _, Result};
 use crate::objects::{AGENTS, SYSTEM};
+
+/// Leaves room in the name of the record of its deletion.
+const NAME_MAX: usize = 200;
 
 /// The node and the ID of the key, if this is a pending request of an agent for a client certificate. The signer checks the rest.
 fn requested(request: &CertificateSigningRequest) -> Option<(String, String)> {
@@ -26,7 +30,8 @@ fn requested(request: &CertificateSigningRequest) -> Option<(String, String)> {
     let [user] = Vec::from_iter(info.subject.iter_common_name())[..] else { return None };
     let name = user.as_str().ok()?.strip_prefix("system:node:")?;
     // Anything else would be read as a part of the URL.
-    let is_name = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
+    let is_name = (1..=NAME_MAX).contains(&name.len())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
     is_name.then(|| (name.to_owned(), key_id(info.subject_pki.raw)))
 }
 
@@ -49,7 +54,15 @@ pub(super) async fn review(
     {
         return Ok(None);
     }
-    Ok(verdict(Api::<Node>::new(client).get(&name).await?.as_ref(), &key))
+    let (node, was_deleted) =
+        (Api::<Node>::new(client).get(&name).await?, deletions::is_recorded(client, &name).await?);
+    // A running node registers again before its certificate ends. If it names no key, it is known only by the token.
+    let node = node.filter(|node| !was_deleted || node.annotation(NODE_KEY).is_some());
+    let verdict = verdict(node.as_ref(), &key);
+    if verdict.is_some() && was_deleted {
+        deletions::forget(client, &name).await?;
+    }
+    Ok(verdict)
 }
 
 /// Deletes the binding by which servers up to 0.6.0 have the controller manager approve every name. They create it at each start.

@@ -2,6 +2,7 @@
 //!
 //! Every server runs this; the second approval of a request is a conflict.
 
+mod deletions;
 mod joining;
 mod serving;
 
@@ -18,8 +19,8 @@ use crate::error::retry;
 /// Pending requests are checked again at this interval.
 const RESYNC: Duration = Duration::from_secs(15);
 
-/// Never returns.
-pub(crate) async fn run(client: &Client) {
+/// Never returns. `lifetime` is that of the certificates.
+pub(crate) async fn run(client: &Client, lifetime: Duration) {
     let informer = Informer::new(&Api::<CertificateSigningRequest>::new(client), InformerOptions::default());
     let mut changes = informer.changes(Some(RESYNC));
     let review_all = async {
@@ -36,7 +37,7 @@ pub(crate) async fn run(client: &Client) {
         let goal = "the end of the approval of any name";
         drop(retry(goal, Duration::MAX, async || joining::withdraw_general_approval(client).await).await);
     };
-    tokio::join!(informer.run(CancellationToken::new()), review_all, withdraw);
+    tokio::join!(informer.run(CancellationToken::new()), review_all, withdraw, deletions::follow(client, lifetime));
 }
 
 async fn review(client: &Client, request: &CertificateSigningRequest) -> Result<(), rest::Error> {

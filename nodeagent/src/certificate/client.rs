@@ -217,7 +217,7 @@ impl Identity {
             (None, None) => read_kubeconfig(&self.settings.kubeconfig)?,
         };
         let client = connect(self.balanced(config))?;
-        let key = self.machine_key.as_ref().filter(|_| current.is_none());
+        let key = self.machine_key.as_ref();
         let time_left = current.map_or(Duration::MAX, |pair| pair.time_until(1.0, now));
         let obtained =
             tokio::time::timeout(time_left, obtain(&client, store, &self.node, Purpose::Client, key, self.clock));

@@ -1,11 +1,12 @@
-//! The key with which a machine that has `--node-owner` bootstraps, each time. Its Node names it, so a request for a certificate
-//! shows who made it even if the bootstrap token is known to others.
+//! The key of all client certificates of a machine that has `--node-owner`. Its Node names it, so neither a request nor a certificate
+//! of another holder of the bootstrap token passes for this machine's.
 
 use std::path::Path;
 
 use rcgen::{KeyPair, PublicKeyData as _};
 use sha2::{Digest as _, Sha256};
 
+use super::store::Store;
 use crate::files;
 
 /// The annotation of a Node that holds the [`key_id`] of its machine's key.
@@ -17,17 +18,34 @@ pub fn key_id(public_key: &[u8]) -> String {
     hex::encode(Sha256::digest(public_key))
 }
 
-/// A key that is lost is replaced. The Node then names the new one, as long as the node has a certificate.
+fn read(path: &Path) -> Result<Option<KeyPair>, String> {
+    if !path.exists() {
+        return Ok(None);
+    }
+    let blocks = fairlead_tls::pem::blocks(&files::read(path)?);
+    Ok(blocks
+        .iter()
+        .filter(|it| it.label.ends_with("PRIVATE KEY"))
+        .find_map(|it| KeyPair::try_from(&it.bytes[..]).ok()))
+}
+
+/// A key that is missing is taken from the current certificate, as after an upgrade. Only without one is it generated.
 pub(super) fn load_or_create(cert_dir: &Path) -> Result<KeyPair, String> {
     let path = cert_dir.join(FILE);
-    if path.exists()
-        && let Ok(key) = KeyPair::from_pem(&String::from_utf8_lossy(&files::read(&path)?))
-    {
+    if let Some(key) = read(&path)? {
         return Ok(key);
     }
-    let key = fairlead_tls::generate_key().map_err(|error| format!("cannot generate a key: {error}"))?;
+    let key = match read(&Store::new(cert_dir, "kubelet-client").current_path())? {
+        Some(key) => key,
+        None => fairlead_tls::generate_key().map_err(|error| format!("cannot generate a key: {error}"))?,
+    };
     files::write_private(&path, key.serialize_pem().as_bytes())?;
     Ok(key)
+}
+
+/// The value of [`NODE_KEY`] for the agent with this `--cert-dir`, once it has a key.
+pub fn stored_key_id(cert_dir: &Path) -> Option<String> {
+    read(&cert_dir.join(FILE)).ok()?.map(|key| key_id(&key.subject_public_key_info()))
 }
 
 /// The value of [`NODE_KEY`].

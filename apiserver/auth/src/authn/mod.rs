@@ -22,6 +22,7 @@ mod front_proxy;
 mod headers;
 #[doc(hidden)]
 pub mod jwt;
+mod node_certificate;
 pub mod oidc;
 pub mod reviews;
 pub mod service_account;
@@ -40,6 +41,7 @@ pub use chain::{Anonymous, Chain};
 pub use changing::Changing;
 pub use fairlead_apiserver_base::peer::Peer;
 pub use front_proxy::FrontProxy;
+pub use node_certificate::NodeCertificates;
 
 /// The `extra` that tells one credential of a user from another.
 pub(crate) const CREDENTIAL_ID: &str = "authentication.kubernetes.io/credential-id";

@@ -37,7 +37,7 @@ as_agent="KUBECONFIG= kubectl --server https://10.0.0.1:6443 --certificate-autho
 rejects 2 "$as_agent get secret -n kube-system fairlead-keys" Forbidden
 rejects 2 'kubectl --kubeconfig /var/lib/fairlead/agent/pki/node.kubeconfig get secret -n kube-system fairlead-keys' Forbidden
 for name in n3 n1 new; do
-    request=$(openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout /dev/null -subj "/O=system:nodes/CN=system:node:$name" 2>/dev/null | base64 -w0)
+    request=$(openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout $name.key -subj "/O=system:nodes/CN=system:node:$name" 2>/dev/null | base64 -w0)
     echo "{apiVersion: certificates.k8s.io/v1, kind: CertificateSigningRequest, metadata: {name: as-$name}, spec: {request: $request,
       signerName: kubernetes.io/kube-apiserver-client-kubelet, usages: [digital signature, client auth]}}" | sed '1i ---' >csr.yaml
     on 2 "$as_agent create --validate=false -f csr.yaml" >/dev/null
@@ -50,10 +50,30 @@ logs 1 UnknownIssuer
 key=$(sed -n 3p n1/var/lib/fairlead/server/pki/ca.key)
 grep -rqF -- "$key" n1/var/lib/fairlead && ! grep -rqF -- "$key" n2/var/lib/fairlead || fail "an agent has the CA's key"
 
+step 'a certificate from before a machine has joined ends when it does'
+on 1 'kubectl get csr as-new -o jsonpath={.status.certificate} | base64 -d' >new.crt
+as_new='curl -sk -m 30 -o /dev/null -w %{http_code} --cert new.crt --key new.key https://10.0.0.1:6443/api/v1/pods'
+prints 1 "$as_new" 200
+boot 4
+start_node 4 "$(manual cluster/setup.md 'fairlead agent')" --node-name=new
+logs 4 'the agent is ready'
+eventually prints 1 "$as_new" 401
+
+step 'a running agent and a running server come back after their Nodes are deleted'
+on 1 'kubectl delete node new n1' >/dev/null
+for machine in 1 4; do logs $machine 'the apiserver rejects the client certificate'; done
+eventually prints 1 'kubectl get configmaps -n kube-system -l fairlead.io/deleted-node -o name' ''
+eventually prints 1 "$READY_NODES" 'n1 n2 n3 new'
+
 step 'a request for a name in use is not approved later, once its token is revoked'
 bootstrap=${TOKEN: -23}
 on 1 "kubectl delete secret -n kube-system bootstrap-token-${bootstrap%.*}" >/dev/null
 power_off 3
+as_n3="curl -sk -m 30 -o /dev/null -w %{http_code} --cert $PWD/n3$identity https://10.0.0.1:6443/api/v1/pods"
+prints 1 "$as_n3" 200
 on 1 'kubectl delete node n3; kubectl label csr as-n3 a=b' >/dev/null
 sleep 3
 prints 1 'kubectl get csr as-n3 --no-headers | grep -c Pending' 1
+
+step "a deleted Node's certificate has ended"
+eventually prints 1 "$as_n3" 401
