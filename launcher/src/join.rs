@@ -94,7 +94,7 @@ async fn find_ca(server: &str, token: &Token) -> Result<(String, bool)> {
     let advice = "check --server and the token; the token was not sent";
     found.map(|ca| (ca, is_published)).ok_or_else(|| match token.is_chosen() {
         true => Error::permanent(format_args!(
-            "{url} has another token for {role}s, which its servers have in {role}-token: {advice}",
+            "{url} has another token for {role}s, which is in the file {role}-token in the data directory of its servers: {advice}",
             role = token.role
         )),
         false => Error::permanent(format_args!("the CA of {url} is not the one in the token: {advice}")),

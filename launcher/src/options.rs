@@ -1,7 +1,6 @@
 //! The command lines of `fairlead server` and `fairlead agent`, and the variables that stand in for flags.
 
 use std::ffi::OsString;
-use std::io::Read as _;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,7 +11,7 @@ use ipnet::IpNet;
 use crate::archive::ArchiveOptions;
 use crate::config::extra::Extra;
 use crate::datastore::DatastoreOptions;
-use crate::error::{During as _, Error, Result};
+use crate::error::{Error, Result};
 use crate::host::APISERVER_PORT;
 use crate::kubeconfig_copy::CopyOptions;
 use crate::restore::Point;
@@ -217,8 +216,7 @@ fn domain(text: &str) -> std::result::Result<String, &'static str> {
 }
 
 pub(crate) fn read_token(path: impl AsRef<Path>) -> Result<String> {
-    let text = std::fs::File::open(&path).and_then(|file| std::io::read_to_string(file.take(TOKEN_BYTES_MAX)));
-    text.during(format_args!("read {}", path.as_ref().display()))
+    crate::manifests::read_limited(path.as_ref(), TOKEN_BYTES_MAX)
 }
 
 pub(crate) fn warn_if_visible(flag: &str, alternative: &str) {

@@ -194,6 +194,16 @@ impl Secrets {
         Token::of_server("", &hex::encode(salted)).for_agents().secret
     }
 
+    /// Fails if the agents' token was chosen with the text of the servers'.
+    pub(crate) fn check_tokens_differ(&self) -> Result<()> {
+        match self.agent_secret == Some(self.token().for_agents().secret) {
+            true => Err(Error::permanent(
+                "the agents' token must differ from the servers', which gives full control of the cluster",
+            )),
+            false => Ok(()),
+        }
+    }
+
     /// The certificate of the Kubernetes CA.
     pub(crate) fn ca(&self) -> &str {
         &self.ca.certificate

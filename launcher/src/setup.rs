@@ -89,6 +89,7 @@ pub(crate) async fn found(token: Option<Token>, options: &ServerOptions) -> Resu
         secrets.agent_secret = Some(secrets.generated_agent_secret());
     }
     secrets.agent_secret = options.agent_token()?.map(|token| token.secret).or(secrets.agent_secret);
+    secrets.check_tokens_differ()?;
     secrets.is_hub = options.federation_hub;
     if encryption::is_wanted(options) {
         secrets.encryption = encryption::Encryption::generate()?;

@@ -193,9 +193,10 @@ impl Components {
         directory: &Path,
         (mut store, access): (ApiserverFlags, StoreAccess),
     ) -> Result<Started, Error> {
-        // A directory that has no key yet may belong to a store with plaintext Secrets, and to a release that reads no others.
-        let keys = directory.join("pki/encryption-config.json");
-        if builder.is_like_server && builder.is_durable && !directory.join("pki").exists() {
+        // A directory that has been used keeps what it has: its key, or none. The key is not in `pki`, which can be generated again.
+        let keys = directory.join("encryption-config.json");
+        let is_new = !keys.exists() && !directory.join("pki").exists() && !directory.join("journal").exists();
+        if builder.is_like_server && builder.is_durable && is_new {
             fairlead_launcher::write_encryption_config(&keys, builder.is_hub).during("generate the key for Secrets")?;
         }
         if keys.exists() {

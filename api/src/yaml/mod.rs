@@ -13,4 +13,4 @@ mod upstream_test;
 
 pub use convert::{Converted, to_json, to_strings};
 pub use emit::from_json;
-pub use fairlead_yaml::Error;
+pub use fairlead_yaml::{Error, decode};

@@ -32,10 +32,13 @@ pub(crate) struct Problem {
     bound: usize,
 }
 
+/// For each value. Those of an unchanged value or of a failed alternative are dropped before they count against its parent's.
+const ERRORS_MAX: usize = 100;
+
 impl Found {
     fn add(&mut self, problem: Problem) {
         let is_told = |each: &Problem| each.said == problem.said && each.field == problem.field;
-        if !self.errors.iter().any(is_told) {
+        if self.errors.len() < ERRORS_MAX && !self.errors.iter().any(is_told) {
             self.errors.push(problem);
         }
     }

@@ -246,3 +246,19 @@ fn tables_show_what_the_paths_lead_to() {
     assert_eq!((cells.len(), cells.last()), (6, Some(&r#"[{"k":"a"}]"#.into())));
     assert_eq!(version.deprecation.as_deref(), Some("a.b/v1 Foo is deprecated"));
 }
+
+#[test]
+fn many_wrong_items_of_a_large_enum_get_a_short_refusal_and_hide_no_new_error() {
+    let words = Vec::from_iter((0..3_000).map(|number| format!("word-{number}")));
+    let items = |word: &str| format!("[{}]", vec![format!("{word:?}"); 3_000].join(","));
+    let text = format!(
+        r#"{{"type":"object","properties":{{"a":{{"type":"array","items":{{"type":"string","enum":{words:?}}}}},"b":{{"type":"string"}}}}}}"#
+    );
+    let schema = crate::schema::Schema::new(json::decode_value(text.as_bytes()).unwrap().as_map().unwrap());
+    let value = |b: &str| json::decode_value(format!(r#"{{"a":{},"b":{b}}}"#, items("x")).as_bytes()).unwrap();
+    let errors = crate::validate::resource(&value(r#""text""#), &schema, None);
+    assert_eq!(errors.len(), 100);
+    assert!(errors.iter().map(|it| it.to_string().len()).sum::<usize>() < 500_000);
+    let errors = crate::validate::resource(&value("1"), &schema, Some(&value(r#""text""#)));
+    assert_eq!(Vec::from_iter(errors.iter().map(|it| it.field.as_str())), ["b"]);
+}

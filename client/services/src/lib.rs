@@ -23,8 +23,8 @@ pub const IMPORT_LABEL: &str = "federation.fairlead.io/import";
 pub const SOURCE_CLUSTER_LABEL: &str = "multicluster.kubernetes.io/source-cluster";
 /// The ConfigMap in `kube-system` with the nodes of other clusters: by cluster, lines of `POD-CIDR ADDRESS [WIREGUARD-KEY]`.
 pub const ROUTES_CONFIG_MAP: &str = "fairlead-clusterset";
-/// Annotates a Node with the ports that its own programs use, and the host ports of its pods with their namespaces, as in
-/// `22/TCP 53/UDP 80/TCP@shop`.
+/// Annotates a Node with the ports that its own programs and its pods use, as in `22/TCP 80/TCP@shop 7001/TCP+web`. After `@` stands
+/// the namespace of a pod with that host port, and after `+` that of a Service that had the port first.
 pub const USED_PORTS: &str = "fairlead.io/used-ports";
 /// Annotates a Node with its WireGuard public key.
 pub const WIREGUARD_KEY: &str = "fairlead.io/wireguard-public-key";
@@ -56,4 +56,12 @@ pub fn service_of(slice: &EndpointSlice) -> Option<Key> {
 /// The cached slices of a Service. All users of one informer share the index.
 pub fn slices_of(slices: &Lister<EndpointSlice>, service: &Key) -> Vec<Cached<EndpointSlice>> {
     slices.indexed(&BY_SERVICE, &service.to_string())
+}
+
+/// Whether a value of [`USED_PORTS`] keeps a Service of `namespace` from a port.
+pub fn is_port_taken(used: &str, port: i64, protocol: &str, namespace: &str) -> bool {
+    let wanted = format!("{port}/{protocol}");
+    used.split(' ')
+        .map(|word| word.split(['@', '+']))
+        .any(|mut parts| parts.next() == Some(&wanted) && !parts.any(|allowed| allowed == namespace))
 }

@@ -394,10 +394,22 @@ async fn a_service_gets_no_port_that_a_program_of_the_node_had_first() {
     assert!(cluster.events().iter().any(|event| event.contains("port 80/TCP is used by a program of the node n1")));
     uses("n2", "80/UDP 8080/TCP 80/TCP@default");
     assert_eq!(settled().await, "a=2");
-    uses("n2", "80/TCP");
+    uses("n2", "80/TCP+default 443/TCP");
     assert_eq!(settled().await, "a=2", "a program that comes later evicts no Service");
+
+    cluster.edit::<Node>("n1", |it| it.meta_mut().set_annotations([("fairlead.io/node-key", "k")]));
+    assert_eq!(settled().await, "a=2", "a node that has not published its ports yet");
+    uses("n1", "80/TCP");
+    cluster.edit_status::<Node>("n2", |node| {
+        let others = parse::<Node>("status: {addresses: [{type: ExternalIP, address: 192.0.2.1}]}");
+        node.status_mut().addresses_mut().push(others.status().addresses().iter().next().unwrap().clone());
+    });
     let slice = "{metadata: {name: a, labels: {kubernetes.io/service-name: a}}, addressType: IPv4,
-        endpoints: [{nodeName: n1, addresses: [192.0.2.1]}]}";
+        endpoints: [{nodeName: n1, addresses: [192.0.2.1]}, {nodeName: n1, addresses: [10.42.0.2]}]}";
     cluster.create(parse::<EndpointSlice>(slice));
+    assert_eq!(settled().await, "a=2", "neither another node's address nor one endpoint there opens it");
+    cluster.edit::<EndpointSlice>("a", |it| it.endpoints_mut().retain(|it| it.addresses().contains("192.0.2.1")));
     assert_eq!(settled().await, "a=1,2", "the program is its own pod");
+    cluster.delete::<EndpointSlice>("a");
+    assert_eq!(settled().await, "a=2");
 }

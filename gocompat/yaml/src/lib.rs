@@ -6,6 +6,7 @@ mod parse;
 mod resolve;
 mod value;
 
+pub use encoding::decode;
 pub use parse::{DEPTH_MAX, Document, Error, go_float, parse, parse_strings};
 pub use resolve::{Resolved, is_base_60, resolve};
 pub use value::Value;

@@ -21,6 +21,8 @@ use crate::Value;
 
 /// How deeply collections may be nested.
 pub const DEPTH_MAX: usize = 500;
+/// Further repeats of keys are not reported.
+const DUPLICATES_MAX: usize = 100;
 /// Go's `StdEncoding`, which ignores the unused bits of the last character.
 const BASE64: GeneralPurpose = GeneralPurpose::new(&STANDARD, PAD.with_decode_allow_trailing_bits(true));
 /// Memory that anchors and aliases may take in all: each is a copy.
@@ -233,7 +235,7 @@ impl Builder {
             Some((Open::List(elements), _)) => elements.push(value),
             Some((Open::Map { entries, key }, _)) => match key.take() {
                 Some(Key::Name(name)) => {
-                    if entries.contains_key(name.as_str()) {
+                    if self.duplicates.len() < DUPLICATES_MAX && entries.contains_key(name.as_str()) {
                         self.duplicates.push(format!("line {line}: key {} already set in map", quote(&name)));
                     }
                     entries.insert(name, value);

@@ -33,7 +33,7 @@ pub(super) async fn begin(rotation: &Rotation) -> Result<()> {
     Ok(())
 }
 
-pub(super) async fn finish(rotation: &Rotation, force: bool) -> Result<()> {
+pub(super) async fn finish(mut rotation: Rotation, force: bool) -> Result<()> {
     let keys = &rotation.secrets.account_keys;
     let (Some(new), Some(old)) = (keys.new_id()?, keys.old_id()) else {
         if keys.new_id()?.is_none() {
@@ -43,14 +43,16 @@ pub(super) async fn finish(rotation: &Rotation, force: bool) -> Result<()> {
         return Ok(());
     };
     if !force {
-        check_unused(rotation, &old, &new).await?;
+        let began = tokio::time::Instant::now();
+        check_unused(&rotation, &old, &new).await?;
+        rotation.deadline += began.elapsed();
     }
     rotation.run(&rotation.secrets.without_old_account_key()?).await
 }
 
 /// Fails with all that would stop working without the `old` key.
 async fn check_unused(rotation: &Rotation, old: &str, new: &str) -> Result<()> {
-    let requested = rotation.record.cleaned_at();
+    let requested = rotation.record.tokens_requested_at(new).unwrap_or_else(unix_time);
     let left = (requested - unix_time()).min(0) + RELOAD_SECONDS + OBSERVED_SECONDS;
     if left > 0 {
         print(format_args!("waiting {left} s, until clients have read their new tokens"));

@@ -240,7 +240,7 @@ pub async fn run_admin(command: &AdminCommand) -> Result<()> {
         }
         AdminCommand::Certificate(CertificateCommand::RotateServiceAccountKey { finish, force, waiting }) => {
             let rotation = Rotation::prepare(waiting).await?;
-            if *finish { account_key::finish(&rotation, *force).await } else { account_key::begin(&rotation).await }
+            if *finish { account_key::finish(rotation, *force).await } else { account_key::begin(&rotation).await }
         }
         AdminCommand::Token(TokenCommand::Rotate { new_token_file, new_agent_token_file, waiting }) => {
             let chosen = |role, file: &Option<PathBuf>| {

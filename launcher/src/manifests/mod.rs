@@ -34,13 +34,16 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 const DEPTH_MAX: usize = 8;
 const FILES_AT_ONCE: usize = 4;
 
+/// The text of a file that people write: UTF-8, or UTF-16 with a byte order mark, without that mark.
 pub(crate) fn read_limited(path: &Path, bytes_max: u64) -> Result<String> {
-    let text = std::fs::File::open(path).and_then(|file| std::io::read_to_string(file.take(bytes_max + 1)));
-    let text = text.during(format_args!("read {}", path.display()))?;
-    if text.len() as u64 > bytes_max {
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(bytes_max + 1).read_to_end(&mut bytes));
+    if read.during(format_args!("read {}", path.display()))? as u64 > bytes_max {
         return Err(Error::permanent(format_args!("{} is larger than {bytes_max} bytes", path.display())));
     }
-    Ok(text)
+    let invalid =
+        |_| Error::permanent(format_args!("{} is neither UTF-8 nor UTF-16 with a byte order mark", path.display()));
+    Ok(fairlead_api::yaml::decode(&bytes).map_err(invalid)?.into_owned())
 }
 
 /// Changes with a file's content. `None` if the file cannot be read.

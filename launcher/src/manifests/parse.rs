@@ -47,7 +47,9 @@ pub(crate) fn documents(text: &str) -> Vec<(usize, &str)> {
 /// The objects of a file, with just the fields that it has.
 pub(crate) fn parse(text: &str) -> Result<Vec<Object>, String> {
     let mut objects = Vec::new();
-    for (line, document) in documents(text.trim_start_matches('\u{feff}')) {
+    // Files that were joined have a mark before each one's first line, which may be a marker itself.
+    let text = text.trim_start_matches('\u{feff}').replace("\n\u{feff}", "\n");
+    for (line, document) in documents(&text) {
         read_document(document, &mut objects).map_err(|error| format!("the document at line {line}: {error}"))?;
     }
     Ok(objects)
@@ -77,7 +79,22 @@ fn read_document(mut document: &str, objects: &mut Vec<Object>) -> Result<(), St
         collect(decode(first.as_bytes())?, objects)?;
         document = rest;
     }
-    collect(convert(document)?, objects)
+    let value = convert(document)?;
+    match repeated_top_level_key(document) {
+        Some(key) => Err(format!("it has {key} twice; put a line --- between two objects")),
+        None => collect(value, objects),
+    }
+}
+
+/// What shows that two objects have become one document, of which only the second would count. Charts often repeat other keys.
+fn repeated_top_level_key(document: &str) -> Option<&'static str> {
+    let has = |line: &str, key: &str| {
+        let rest = line.trim_start_matches(['"', '\'']).strip_prefix(key);
+        rest.is_some_and(|rest| rest.trim_start_matches(['"', '\'', ' ']).starts_with(':'))
+    };
+    ["apiVersion", "kind", "metadata"]
+        .into_iter()
+        .find(|key| document.lines().filter(|line| has(line, key)).count() > 1)
 }
 
 /// `stringData` never conflicts, and would overwrite what a controller has put into `data`.
@@ -139,6 +156,22 @@ mod tests {
         let objects = parse(&format!("# comment\n---\r\n{GOOD}--- # empty\n--- {list}\n---")).unwrap();
         assert_eq!(objects.iter().map(Object::name).collect::<Vec<_>>(), ["a", "b"]);
         assert_eq!(parse("apiVersion: v1\nkind: List\nitems:\n"), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn a_file_as_editors_save_it_is_read_and_objects_without_a_marker_between_them_are_refused() {
+        let (directory, two) = (tempfile::tempdir().unwrap(), format!("{GOOD}---\n{GOOD}"));
+        let utf16 = format!("\u{feff}{two}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let marked = [format!("\u{feff}{GOOD}---\n\u{feff}{GOOD}"), format!("{GOOD}\u{feff}---\n{GOOD}")];
+        for bytes in marked.map(String::into_bytes).into_iter().chain([utf16]) {
+            std::fs::write(directory.path().join("file"), bytes).unwrap();
+            assert_eq!(
+                parse(&crate::manifests::read_limited(&directory.path().join("file"), 1_000).unwrap()),
+                parse(&two)
+            );
+        }
+        assert!(parse(&GOOD.repeat(2)).unwrap_err().contains("apiVersion twice"));
+        assert_eq!(parse(&format!("{GOOD}  kind: a\n  kind: b\n")).unwrap().len(), 1);
     }
 
     #[test]

@@ -207,9 +207,10 @@ impl Keyring<'_> {
 
     /// Removes from the store, and so from later backups, what older keys protect or trust.
     async fn clean(&self, record: &Record, secrets: &Secrets) -> Result<()> {
-        let began = fairlead_pki::unix_time();
-        if let Some(key) = secrets.account_keys.new_id()? {
+        if let Some(key) = secrets.account_keys.new_id()?.filter(|key| record.tokens_requested_at(key).is_none()) {
+            let began = fairlead_pki::unix_time();
             token_holders::request_refresh(self.admin, &key).await?;
+            record.mark_tokens_requested(&key, began).await?;
         }
         if record.servers_with_own_provider().is_empty() {
             secrets.encryption.rewrite(record, self.admin).await?;
@@ -219,7 +220,7 @@ impl Keyring<'_> {
         }
         // Other clients of an external store may need its history.
         if secrets.has_external_store {
-            return record.mark_cleaned(began).await;
+            return record.mark_cleaned().await;
         }
         let status = record.client.status().await.during("read the store's revision")?;
         sleep(COMPACTION_DELAY).await;
@@ -228,7 +229,7 @@ impl Keyring<'_> {
             Err(error) if error.message().ends_with("required revision has been compacted") => {}
             compacted => drop(compacted.during("compact the store")?),
         }
-        record.mark_cleaned(began).await
+        record.mark_cleaned().await
     }
 
     /// Apiservers only add CAs to the ConfigMap that aggregated API servers read.

@@ -93,6 +93,7 @@ impl Secrets {
         let separate = self.agent_secret.clone().filter(|secret| !derived.contains(secret));
         let generated = is_chosen.then(|| next.generated_agent_secret());
         next.agent_secret = agent.map(|token| token.secret).or(separate).or(generated);
+        next.check_tokens_differ()?;
         let changes = ids(self).into_iter().zip(ids(&next));
         let History { token_ids, server_token_since, agent_token_since, .. } = &mut next.history;
         for ((old, new), since) in changes.zip([server_token_since, agent_token_since]) {

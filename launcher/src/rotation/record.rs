@@ -18,8 +18,10 @@ const PREFIX: &str = "/fairlead/";
 pub(crate) const KEYS: &str = "/fairlead/keys";
 /// The [`Handover`] of the last new token.
 const HANDOVER: &str = "/fairlead/handover";
-/// The generation after which the store was last cleared of what older keys protect, and the Unix time at which that began; 8 bytes each.
+/// The generation after which the store was last cleared of what older keys protect, as 8 bytes.
 const CLEANED: &str = "/fairlead/cleaned";
+/// The Unix time at which the holders of tokens were first asked for those of a key, as 8 bytes, and the ID of that key.
+const REQUESTED: &str = "/fairlead/token-key";
 
 /// What a server reports about itself.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -135,10 +137,14 @@ impl Record {
         self.number(CLEANED) == self.generation()
     }
 
-    /// The Unix time at which the holders of tokens were last asked for new ones.
-    pub(crate) fn cleaned_at(&self) -> i64 {
-        let time = self.entry(CLEANED).and_then(|entry| entry.value.get(size_of::<u64>()..)?.first_chunk());
-        time.map_or(0, |bytes| i64::from_be_bytes(*bytes))
+    /// See [`REQUESTED`].
+    pub(crate) fn tokens_requested_at(&self, key: &str) -> Option<i64> {
+        let (time, id) = self.entry(REQUESTED)?.value.split_first_chunk()?;
+        (id == key.as_bytes()).then_some(i64::from_be_bytes(*time))
+    }
+
+    pub(crate) async fn mark_tokens_requested(&self, key: &str, time: i64) -> Result<()> {
+        self.put_unless_changed(vec![kv::put(REQUESTED, [&time.to_be_bytes(), key.as_bytes()].concat())]).await
     }
 
     pub(crate) fn secrets(&self, token: &Token) -> Result<Secrets> {
@@ -227,9 +233,8 @@ impl Record {
         self.put_unless_changed(vec![handover_entry(current, self.recipients().collect())?]).await
     }
 
-    pub(crate) async fn mark_cleaned(&self, began: i64) -> Result<()> {
-        let value = [self.generation().to_be_bytes(), began.to_be_bytes()].concat();
-        self.put_unless_changed(vec![kv::put(CLEANED, value)]).await
+    pub(crate) async fn mark_cleaned(&self) -> Result<()> {
+        self.put_unless_changed(vec![kv::put(CLEANED, self.generation().to_be_bytes().to_vec())]).await
     }
 
     async fn put_unless_changed(&self, puts: Vec<pb::PutRequest>) -> Result<()> {

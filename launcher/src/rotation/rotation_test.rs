@@ -115,6 +115,8 @@ fn the_text_of_a_chosen_servers_token_admits_no_agent() {
         assert!(new.agent_token() != old.agent_token());
         old = new;
     }
+    let [server, agent] = [Role::Server, Role::Agent].map(|role| Token::chosen(role, "the-same-for-both-roles").ok());
+    assert!(old.with_new_tokens(server, agent).is_err());
 }
 
 #[test]

@@ -227,11 +227,15 @@ impl Document {
             for address in &mirror.endpoint {
                 let url = api_root(address)?;
                 let mirror_of = (url.authority() != own.authority()).then(|| registry.clone());
-                let repository = if url == own { repository.clone() } else { mirror.rewritten(repository)? };
+                // For k3s, the default port makes the registry itself a mirror, and the URL no longer shows it.
+                let names_port = address.split('/').any(|part| part.ends_with(":443"));
+                let repository =
+                    if url == own && !names_port { repository.clone() } else { mirror.rewritten(repository)? };
                 endpoints.push(self.endpoint(url, repository, mirror_of)?);
             }
         }
-        if endpoints.is_empty() || (falls_back && endpoints.iter().all(|endpoint| endpoint.url != own)) {
+        let is_own = |it: &Endpoint| it.url == own && it.repository == *repository;
+        if endpoints.is_empty() || (falls_back && !endpoints.iter().any(is_own)) {
             endpoints.push(self.endpoint(own, repository.clone(), None)?);
         }
         Ok(endpoints)
@@ -306,6 +310,11 @@ auths: {'https://all.example': {username: u, password: 007}}";
             ]
         );
         assert_eq!(tried(text, "other.example/app", false), ["https://all.example/v2/app u:007"]);
+        for address in ["https://r.test:443", "r.test:443", "https://r.test:443/v2", "r.test"] {
+            let text = format!("mirrors: {{r.test: {{endpoint: ['{address}'], rewrite: {{'^(.*)': 'team/$1'}}}}}}");
+            let expected = ["https://r.test/v2/team/app", "https://r.test/v2/app"];
+            assert_eq!(tried(&text, "r.test/app", true), expected[usize::from(address == "r.test")..]);
+        }
         for text in [text, "", "auths: {}", "# nothing\n"] {
             assert_eq!(tried(text, "direct.example/app", false), ["https://direct.example/v2/app"]);
         }

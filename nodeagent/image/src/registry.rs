@@ -141,6 +141,18 @@ async fn require_success(response: Response) -> Result<Response> {
     failed(format!("unexpected status {status}{separator}{message}"))
 }
 
+/// HTTP's quoted string, from after its opening quote: its value, and the text after it.
+fn unquote(text: &str) -> Option<(String, &str)> {
+    let (mut value, mut characters) = (String::new(), text.chars());
+    loop {
+        match characters.next()? {
+            '"' => return Some((value, characters.as_str())),
+            '\\' => value.push(characters.next()?),
+            other => value.push(other),
+        }
+    }
+}
+
 /// The parameters of a `Bearer` challenge, with names in lower case. `None` for another scheme.
 pub(crate) fn bearer_challenge(header: &str) -> Option<HashMap<String, String>> {
     let (_, mut rest) = header.trim().split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))?;
@@ -148,8 +160,8 @@ pub(crate) fn bearer_challenge(header: &str) -> Option<HashMap<String, String>> 
     while let Some((name, after)) = rest.split_once('=') {
         let value;
         (value, rest) = match after.trim_start().strip_prefix('"') {
-            Some(quoted) => quoted.split_once('"')?,
-            None => after.split_once(',').unwrap_or((after, "")),
+            Some(quoted) => unquote(quoted)?,
+            None => after.split_once(',').map_or((after.to_owned(), ""), |(value, rest)| (value.to_owned(), rest)),
         };
         parameters.entry(name.trim_matches([',', ' ', '\t']).to_ascii_lowercase()).or_insert(value.trim().to_owned());
     }
@@ -278,7 +290,8 @@ impl Repository {
 
     async fn answer(&self, response: &Response, credentials: &Credentials) -> Result<Credentials> {
         let challenges = response.headers().get_all(WWW_AUTHENTICATE);
-        let challenge = challenges.iter().find_map(|header| bearer_challenge(header.to_str().ok()?));
+        let challenge =
+            challenges.iter().find_map(|header| bearer_challenge(&String::from_utf8_lossy(header.as_bytes())));
         match (credentials, challenge) {
             (Credentials::Bearer(_), _) | (_, None) => Ok(credentials.clone()),
             (_, Some(challenge)) => {
@@ -287,11 +300,10 @@ impl Repository {
         }
     }
 
-    /// Posts the URL's parameters with a refresh token. No redirect is followed, since it would get the token.
-    async fn exchange(&self, url: Url, token: &str) -> Result<Response> {
+    /// Posts the URL's parameters with an OAuth grant. No redirect is followed, since it would get the grant.
+    async fn exchange(&self, url: Url, grant: &[(&str, &str)]) -> Result<Response> {
         let (client, mut form) = (self.client_for(&url).await?, url.clone());
-        let grant = [("grant_type", "refresh_token"), ("client_id", "fairlead"), ("refresh_token", token)];
-        form.query_pairs_mut().extend_pairs(grant);
+        form.query_pairs_mut().append_pair("client_id", "fairlead").extend_pairs(grant);
         let body = || form.query().unwrap_or_default().to_owned();
         send(&|| client.post(url.clone()).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(body())).await
     }
@@ -313,8 +325,20 @@ impl Repository {
         // The pull goes on without credentials, which suffices for a public image.
         let withholds = self.would_downgrade(&url) && !matches!(credentials, Credentials::Anonymous);
         let response = match if withholds { &Credentials::Anonymous } else { credentials } {
-            Credentials::IdentityToken(token) => self.exchange(url, token).await?,
-            credentials => self.follow(url, credentials.clone(), &|request: RequestBuilder| request).await?,
+            Credentials::IdentityToken(token) => {
+                self.exchange(url, &[("grant_type", "refresh_token"), ("refresh_token", token)]).await?
+            }
+            credentials => {
+                let response =
+                    self.follow(url.clone(), credentials.clone(), &|request: RequestBuilder| request).await?;
+                match (credentials, response.status().as_u16()) {
+                    (Credentials::Basic(user, password), 404 | 405) => {
+                        self.exchange(url, &[("grant_type", "password"), ("username", user), ("password", password)])
+                            .await?
+                    }
+                    _ => response,
+                }
+            }
         };
         if withholds {
             self.has_withheld.store(true, Ordering::Relaxed);

@@ -122,11 +122,24 @@ async fn a_server_that_the_registry_redirects_to_gets_no_credentials() {
     assert_eq!(error.to_string(), "failed to authorize: unexpected status 401 Unauthorized");
 }
 
+#[tokio::test]
+async fn a_token_service_that_takes_only_posts_gets_the_password_in_one() {
+    let address = serve(|own, request| match request {
+        _ if request.starts_with("GET /token") => ("405 No".into(), String::new()),
+        _ if request.ends_with("grant_type=password&username=u&password=p") => ok(r#"{"access_token": "t"}"#),
+        _ if request.contains("Bearer t") => ok("manifest"),
+        _ => challenge(own),
+    });
+    assert_eq!(resolve(&address.await).await.unwrap().1, b"manifest");
+}
+
 #[test]
 fn challenges_are_parsed() {
     let header = r#"bearer scope="repository:a:pull,push", Realm="https://r.example/t?a=b",service=s"#;
     let parameters = bearer_challenge(header).unwrap();
     assert_eq!((&*parameters["realm"], &*parameters["service"], parameters.len()), ("https://r.example/t?a=b", "s", 3));
+    let escaped = bearer_challenge(r#"Bearer error_description="no \"token\", a=b \\",realm="r""#).unwrap();
+    assert_eq!((&*escaped["error_description"], &*escaped["realm"]), (r#"no "token", a=b \"#, "r"));
     assert_eq!([r#"Basic realm="r""#, r#"Bearer realm="r"#, ""].map(bearer_challenge), [None, None, None]);
 }
 
@@ -337,7 +350,7 @@ async fn only_the_registry_gets_a_pods_credentials() {
 
 #[tokio::test]
 async fn an_identity_token_is_exchanged() {
-    let form = "\r\nscope=repository%3Aapp%3Apull&service=a+service&grant_type=refresh_token&client_id=fairlead&refresh_token=a%26b";
+    let form = "\r\nscope=repository%3Aapp%3Apull&service=a+service&client_id=fairlead&grant_type=refresh_token&refresh_token=a%26b";
     let address = serve(move |own, request| match request {
         _ if request.starts_with("POST /token") && request.ends_with(form) => ok(r#"{"access_token": "t"}"#),
         _ if request.contains("Bearer t") => ok("manifest"),

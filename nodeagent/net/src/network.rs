@@ -319,6 +319,10 @@ impl Network {
         }
         while let Some(Err(error)) = (self.attachment == Attachment::Bridge).then(filter_bridges) {
             self.gate.enforcement.send_replace(Enforcement::Impossible(context.informer(), error));
+            // The gate admits only pods without a policy, and the guard must let those be.
+            if !fairlead_nft::exists(fairlead_policy_rules::TABLE) {
+                problems.set("policy", Table::new(fairlead_policy_rules::TABLE).commit().await.err());
+            }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
         let prefix = match self.attachment {

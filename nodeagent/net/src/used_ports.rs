@@ -7,13 +7,13 @@ use std::time::Duration;
 use fairlead_api::object::Map;
 use fairlead_client::controller::Context;
 use fairlead_client::rest::{Patch, chain};
-use fairlead_client::typed::resource;
+use fairlead_client::typed::{Cached, resource};
 use fairlead_cni::Sandbox;
 use fairlead_nft::Protocol;
 use fairlead_nft::sockets::{self, Listener};
 use fairlead_services::{INGRESS_MARK, USED_PORTS};
 use fairlead_typed::Kind as _;
-use fairlead_typed::core_v1::Node;
+use fairlead_typed::core_v1::{Node, Service};
 use tokio::time::{Instant, sleep};
 
 use crate::problems::{CHECK_INTERVAL, Problems};
@@ -25,23 +25,20 @@ const EPHEMERAL_MIN: u16 = 32_768;
 /// So that the annotation stays within the limit of a Node.
 const PORTS_MAX: usize = 2_048;
 
-/// A word of the annotation.
+/// A word of the annotation, without the namespace of a Service.
 type Port = String;
 
-/// Loopback and link-local addresses are never a load balancer's.
-fn is_exposed(address: IpAddr) -> bool {
-    match address {
-        IpAddr::V4(address) => !address.is_loopback() && !address.is_link_local(),
-        IpAddr::V6(address) => !address.is_loopback() && !address.is_unicast_link_local(),
-    }
+/// Whether a Service on the Node's addresses would get the traffic of something that is bound to `address`.
+fn is_exposed(address: IpAddr, node: &Node) -> bool {
+    address.is_unspecified() || node.status().addresses().iter().any(|it| it.address().parse() == Ok(address))
 }
 
 /// Each port that is open now, with the time for which it is kept afterwards.
-fn open_ports() -> std::io::Result<Vec<(Port, Duration)>> {
+fn open_ports(node: &Node) -> std::io::Result<Vec<(Port, Duration)>> {
     let mut all = Vec::new();
     for (protocol, name) in [(Protocol::Tcp, "TCP"), (Protocol::Udp, "UDP")] {
         let counts = |it: &Listener| {
-            is_exposed(it.address.ip()) && (protocol == Protocol::Tcp || it.address.port() < EPHEMERAL_MIN)
+            is_exposed(it.address.ip(), node) && (protocol == Protocol::Tcp || it.address.port() < EPHEMERAL_MIN)
         };
         // Our ingress closes a port only when no route needs it.
         let entry = |it: Listener| {
@@ -53,11 +50,23 @@ fn open_ports() -> std::io::Result<Vec<(Port, Duration)>> {
 }
 
 /// The host ports of pods, each with its namespace.
-fn host_ports(sandbox: &Sandbox) -> impl Iterator<Item = (Port, Duration)> {
-    let exposed = sandbox.host_ports.iter().filter(|it| it.host_ip.is_none_or(is_exposed));
+fn host_ports(sandbox: &Sandbox, node: &Node) -> impl Iterator<Item = (Port, Duration)> {
+    let exposed = sandbox.host_ports.iter().filter(|it| it.host_ip.is_none_or(|ip| is_exposed(ip, node)));
     exposed.map(|it| {
         (format!("{}/{}@{}", it.host_port, it.protocol.to_string().to_uppercase(), sandbox.namespace), KEPT_FOR)
     })
+}
+
+/// The namespace of the Service that has a port on this node now.
+fn served_by(port: &str, services: &[Cached<Service>], node: &Node) -> Option<String> {
+    let is_it = |number: i64, protocol: &str| port.split('@').next() == Some(&format!("{number}/{protocol}"));
+    let has_it = |service: &&Cached<Service>| {
+        let entries = service.status().load_balancer().ingress().iter();
+        let own = entries.filter(|entry| node.status().addresses().iter().any(|it| it.address() == entry.ip()));
+        own.flat_map(|entry| entry.ports()).any(|it| is_it(it.port(), it.protocol()))
+            || service.spec().ports().iter().any(|it| is_it(it.node_port(), it.protocol()))
+    };
+    services.iter().find(has_it).map(|service| service.namespace().to_owned())
 }
 
 /// When each port of the annotation is given up.
@@ -66,13 +75,24 @@ struct Memory(BTreeMap<Port, Instant>);
 
 impl Memory {
     /// The next value of the annotation. A port that has been removed from it by hand stays away unless it is open.
-    fn next(&mut self, published: &str, open: Vec<(Port, Duration)>) -> String {
+    /// Who had a port first is decided when it is first seen, by `served_by`, and then stays in the annotation.
+    fn next(
+        &mut self,
+        published: &str,
+        open: Vec<(Port, Duration)>,
+        served_by: impl Fn(&str) -> Option<String>,
+    ) -> String {
         let (now, earlier) = (Instant::now(), std::mem::take(&mut self.0));
-        let until = |port: &str| earlier.get(port).copied().unwrap_or(now + KEPT_FOR);
-        let kept = published.split_whitespace().map(|port| (port.to_owned(), until(port)));
+        let known: BTreeMap<_, _> =
+            published.split_whitespace().map(|word| (word.split('+').next().unwrap_or(word), word)).collect();
+        let kept = known.keys().map(|port| ((*port).to_owned(), earlier.get(*port).copied().unwrap_or(now + KEPT_FOR)));
         self.0.extend(kept.filter(|(_, until)| now < *until));
         self.0.extend(open.into_iter().map(|(port, kept_for)| (port, now + kept_for)));
-        let words = Vec::from_iter(self.0.keys().take(PORTS_MAX).cloned());
+        let word = |port: &Port| match known.get(port.as_str()) {
+            Some(word) => (*word).to_owned(),
+            None => served_by(port).map_or(port.clone(), |namespace| format!("{port}+{namespace}")),
+        };
+        let words = Vec::from_iter(self.0.keys().take(PORTS_MAX).map(word));
         // The informer may show the old value once more.
         for (port, until) in earlier.into_iter().filter(|(_, until)| now < *until + KEPT_FOR) {
             self.0.entry(port).or_insert(until);
@@ -85,29 +105,30 @@ impl Memory {
 pub(crate) async fn publish(context: &Context, sandboxes: impl Fn() -> Vec<Sandbox>, problems: &Problems<'_>) {
     let (nodes, mut memory) = (context.informer::<Node>(), Memory::default());
     let api = context.client().api(&resource::<Node>()).subresource("status");
-    nodes.synced().await;
+    let services = context.informer::<Service>();
+    tokio::join!(nodes.synced(), services.synced());
     loop {
         let Some(node) = nodes.lister().named("", problems.node) else {
             sleep(CHECK_INTERVAL / 30).await;
             continue;
         };
-        let update = async {
-            let open = fairlead_task::spawn_blocking(open_ports).await.map_err(std::io::Error::from).flatten();
-            let published = node.annotation(USED_PORTS).unwrap_or_default();
-            let mut open = open.map_err(|error| error.to_string())?;
-            open.extend(sandboxes().iter().flat_map(host_ports));
-            let ports = memory.next(published, open);
-            if ports != published {
-                let mut patch = Map::new();
-                patch.map_entry("metadata").map_entry("annotations").insert(USED_PORTS, ports);
-                api.patch(problems.node, &Patch::Merge(patch)).await.map_err(|error| chain(&error))?;
+        let own = node.clone();
+        let found =
+            fairlead_task::spawn_blocking(move || open_ports(&own)).await.map_err(std::io::Error::from).flatten();
+        let mut failure = found.as_ref().err().map(|error| format!("cannot list this node's sockets: {error}"));
+        let mut open = found.unwrap_or_default();
+        open.extend(sandboxes().iter().flat_map(|sandbox| host_ports(sandbox, &node)));
+        let published = node.annotation(USED_PORTS);
+        let ports =
+            memory.next(published.unwrap_or_default(), open, |port| served_by(port, &services.lister().list(), &node));
+        if published != Some(&ports) {
+            let mut patch = Map::new();
+            patch.map_entry("metadata").map_entry("annotations").insert(USED_PORTS, ports);
+            if let Err(error) = api.patch(problems.node, &Patch::Merge(patch)).await {
+                failure = Some(format!("cannot publish the ports of this node's programs: {}", chain(&error)));
             }
-            Ok::<_, String>(())
-        };
-        problems.set(
-            "used ports",
-            update.await.err().map(|error| format!("cannot publish the ports of this node's programs: {error}")),
-        );
+        }
+        problems.set("used ports", failure);
         sleep(CHECK_INTERVAL).await;
     }
 }
@@ -126,21 +147,25 @@ mod tests {
             ["0.0.0.0:7001", "[::]:7002", "127.0.0.1:7003", "[::1]:7004"].map(|it| TcpListener::bind(it).unwrap());
         let udp = ["0.0.0.0:7005", "0.0.0.0:40000", "0.0.0.0:7006"].map(|it| UdpSocket::bind(it).unwrap());
         udp[2].connect("127.0.0.1:9").unwrap();
-        assert_eq!(Memory::default().next("", open_ports().unwrap()), "7001/TCP 7002/TCP 7005/UDP");
+        assert_eq!(
+            Memory::default().next("", open_ports(&Node::default()).unwrap(), |_| None),
+            "7001/TCP 7002/TCP 7005/UDP"
+        );
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_port_outlasts_a_restart_unless_it_is_the_ingresss_or_is_removed_by_hand() {
         let mut memory = Memory::default();
         let open = vec![("80/TCP".to_owned(), Duration::ZERO), ("7001/TCP".to_owned(), KEPT_FOR)];
-        let first = memory.next("53/UDP", open);
-        assert_eq!(first, "53/UDP 7001/TCP 80/TCP");
+        let first = memory.next("53/UDP", open, |port| (port != "80/TCP").then(|| "web".to_owned()));
+        assert_eq!(first, "53/UDP 7001/TCP+web 80/TCP");
         tokio::time::advance(KEPT_FOR / 2).await;
+        let mut after = |published: &str| memory.next(published, Vec::new(), |_| None);
         for _ in 0..2 {
-            assert_eq!(memory.next(&first, Vec::new()), "53/UDP 7001/TCP");
+            assert_eq!(after(&first), "53/UDP 7001/TCP+web");
         }
-        assert_eq!(memory.next("7001/TCP", Vec::new()), "7001/TCP");
+        assert_eq!(after("7001/TCP+web"), "7001/TCP+web");
         tokio::time::advance(KEPT_FOR / 2).await;
-        assert_eq!(memory.next("7001/TCP", Vec::new()), "");
+        assert_eq!(after("7001/TCP+web"), "");
     }
 }

@@ -159,6 +159,18 @@ fn credentials_go_only_to_their_registry() {
         ["nginx", "r.example.com/team/a:1", "r.example.com.other.test/a", "localhost:5000/a", "localhost:5001/a"];
     assert_eq!(images.map(users), ["hub", "team any", "", "local", ""]);
     assert_eq!(image::credentials_in(config, "nginx")[0].password, "p:w");
+    for (key, entry, image, expected) in [
+        ("https://r.test/v2/team", r#""auth": "dTpw""#, "r.test/team/app", true),
+        ("https://r.test/v2/team", r#""auth": "dTpw""#, "r.test/other/app", false),
+        ("docker.io/library", r#""auth": "dT\npw\n""#, "app", true),
+        ("docker.io/library", r#""auth": "dTpw""#, "r.test/app", false),
+        ("registry-1.docker.io", r#""Username": "u", "Password": "p""#, "team/app", true),
+        ("r.test:443", r#""auth": "dTpw""#, "r.test/app", true),
+        ("r.test:443", r#""auth": "dTpw""#, "r.test:8443/app", false),
+    ] {
+        let found = image::credentials_in(format!(r#"{{"Auths": {{"{key}": {{{entry}}}}}}}"#).as_bytes(), image);
+        assert_eq!(found.iter().any(|it| (&*it.username, &*it.password) == ("u", "p")), expected, "{key} {image}");
+    }
 }
 
 #[test]

@@ -70,30 +70,39 @@ fn matches_label(pattern: &str, label: &str) -> bool {
 fn covers(key: &str, image: &str) -> bool {
     let key = key.trim_start_matches("https://").trim_start_matches("http://");
     let (host, prefix) = key.split_once('/').unwrap_or((key, ""));
-    let prefix = prefix.trim_end_matches('/');
-    let prefix = if ["v1", "v2"].contains(&prefix) { "" } else { prefix };
+    let prefix = match prefix.split_once('/').unwrap_or((prefix, "")) {
+        ("v1" | "v2", rest) => rest.trim_end_matches('/'),
+        _ => prefix.trim_end_matches('/'),
+    };
     let (registry, path) = split_registry(split(image).0);
+    // Only what names the same server counts as equal, since it gets the password.
     let parts = |host: &str| {
-        let host = host.strip_prefix("index.").filter(|rest| *rest == DEFAULT_REGISTRY).unwrap_or(host);
+        let host = host.trim_suffix(":443");
+        let host = if ["index.docker.io", "registry-1.docker.io"].contains(&host) { DEFAULT_REGISTRY } else { host };
         let (name, port) = host.rsplit_once(':').unwrap_or((host, ""));
         (name.split('.').map(str::to_owned).collect::<Vec<_>>(), port.to_owned())
     };
+    let is_official = registry.is_none_or(|it| parts(it) == parts(DEFAULT_REGISTRY)) && !path.contains('/');
     let ((patterns, wanted_port), (labels, port)) = (parts(host), parts(registry.unwrap_or(DEFAULT_REGISTRY)));
     (patterns.len(), wanted_port) == (labels.len(), port)
         && patterns.iter().zip(&labels).all(|(pattern, label)| matches_label(pattern, label))
-        && path.starts_with(prefix)
+        && (path.starts_with(prefix) || is_official && format!("library/{path}").starts_with(prefix))
 }
 
 /// The credentials for an image in a Docker configuration of either format, the most specific first.
 pub(crate) fn credentials_in(config: &[u8], image: &str) -> Vec<v1::AuthConfig> {
     let config: Value = serde_json::from_slice(config.trim_prefix(b"\xef\xbb\xbf")).unwrap_or_default();
-    let entries = config.get("auths").unwrap_or(&config).as_object().into_iter().flatten();
+    // Go, whose programs write and read these files, ignores the case of a field's name.
+    fn field<'a>(of: &'a Value, name: &str) -> Option<&'a Value> {
+        of.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+    }
+    let entries = field(&config, "auths").unwrap_or(&config).as_object().into_iter().flatten();
     let mut entries: Vec<_> = entries.filter(|(key, _)| covers(key, image)).collect();
     entries.sort_by_key(|(key, _)| std::cmp::Reverse(key.len()));
     let credential = |(_, entry): (&String, &Value)| {
         use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine as _};
-        let text = |field: &str| entry.get(field).and_then(Value::as_str).unwrap_or_default();
-        let pair = BASE64_STANDARD_NO_PAD.decode(text("auth").trim().trim_end_matches('=')).unwrap_or_default();
+        let text = |name: &str| field(entry, name).and_then(Value::as_str).unwrap_or_default();
+        let pair = BASE64_STANDARD_NO_PAD.decode(text("auth").replace(['\r', '\n', ' ', '='], "")).unwrap_or_default();
         let pair = String::from_utf8_lossy(&pair);
         let (username, password) = pair.split_once(':').unwrap_or((text("username"), text("password")));
         let identity_token = text("identitytoken").into();

@@ -66,6 +66,15 @@ fn check_path(path: &Path, type_: &str) -> io::Result<()> {
     Err(io::Error::other(format!("hostPath type check failed: {} is not a {expected}", path.display())))
 }
 
+/// A volume's mount options, one by one. The older annotation takes the place of the field, as for the kubelet.
+pub(crate) fn mount_options(volume: &PersistentVolume) -> Vec<&str> {
+    let lists = match volume.annotation("volume.beta.kubernetes.io/mount-options") {
+        Some(list) => vec![list],
+        None => volume.spec().mount_options().iter().collect(),
+    };
+    lists.into_iter().flat_map(|list| list.split(',')).map(str::trim).filter(|it| !it.is_empty()).collect()
+}
+
 /// The volume that a claim is bound to. The claim of an ephemeral volume must be the pod's own.
 pub(crate) async fn bound_volume(
     client: &Client,

@@ -229,10 +229,17 @@ impl PodVolumes {
         if has_token && self.directory.is_none() {
             return Ok(mounted);
         }
-        let files = Renderer { pod, node, sources: &self.sources }.files(volume).await?;
-        let medium = if plugin == "configmap" { Medium::Disk } else { Medium::Memory(None) };
-        let write = move || prepare(&path, medium, group).and_then(|()| atomic::write(&path, &files, group));
-        self.on_disk(write).await.map(|()| mounted)
+        let key = has_token.then(|| self.sources.token_key());
+        let write = async {
+            let files = Renderer { pod, node, sources: &self.sources }.files(volume).await?;
+            let medium = if plugin == "configmap" { Medium::Disk } else { Medium::Memory(None) };
+            self.on_disk(move || prepare(&path, medium, group).and_then(|()| atomic::write(&path, &files, group))).await
+        };
+        let written = write.await;
+        if has_token && (written.is_ok() || mounted.path.exists()) {
+            self.sources.tokens.wrote(volume.name(), key.filter(|_| written.is_ok()));
+        }
+        written.map(|()| mounted)
     }
 
     async fn host_path(&self, path: &str, type_: &str) -> Result<Mounted, String> {
@@ -283,12 +290,14 @@ impl PodVolumes {
     ) -> Result<Mounted, String> {
         let volume = host::bound_volume(self.sources.client(), pod, node, claim, is_ephemeral).await?;
         let spec = volume.spec();
+        let options = host::mount_options(&volume);
+        let read_only = read_only || options.iter().rfind(|it| matches!(**it, "ro" | "rw")) == Some(&"ro");
         let claimed = |claim_plugin, mounted| Mounted { claim: Some(claim.to_owned()), claim_plugin, ..mounted };
         if let Some(source) = spec.host_path() {
             let mounted = self.host_path(source.path(), source.type_().unwrap_or_default()).await?;
             return Ok(claimed("host-path", Mounted { read_only, ..mounted }));
         } else if let Some(source) = spec.nfs() {
-            let options = spec.mount_options().iter().chain(read_only.then_some("ro"));
+            let options = options.into_iter().chain(read_only.then_some("ro"));
             let mounted = self.nfs(name_in_pod, Export::new(source, options)?, read_only || source.read_only()).await?;
             return Ok(claimed("nfs", mounted));
         } else if spec.csi().is_some() {

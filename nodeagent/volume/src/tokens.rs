@@ -23,6 +23,8 @@ struct Token {
 #[derive(Debug, Default)]
 pub(crate) struct PodTokens {
     held: Mutex<HashMap<Request, Token>>,
+    /// The key of the tokens in the files of each volume.
+    written: Mutex<HashMap<String, String>>,
     /// Makes the pod refresh its volumes.
     pub(crate) changed: Notify,
 }
@@ -41,7 +43,15 @@ impl PodTokens {
         lock(&self.held).values().map(|token| token.refresh_at).min()
     }
 
+    /// `None` if the files could not be replaced, and so may be an earlier process's.
+    pub(crate) fn wrote(&self, volume: &str, key: Option<String>) {
+        let mut written = lock(&self.written);
+        let known = written.entry(volume.to_owned()).or_default();
+        *known = key.unwrap_or(known.clone());
+    }
+
     pub(crate) fn clear(&self) {
+        lock(&self.written).clear();
         lock(&self.held).clear();
     }
 }
@@ -67,7 +77,7 @@ impl NodeTokens {
             key.clone_into(&mut self.key);
             pods().for_each(|pod| pod.changed.notify_one());
         }
-        pods().all(|pod| lock(&pod.held).values().all(|token| token.key == key))
+        pods().all(|pod| lock(&pod.written).values().all(|written| written == key))
     }
 }
 
@@ -80,7 +90,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_new_key_outdates_tokens_also_one_that_was_being_requested() {
         let (mut node, pod, request) = (NodeTokens::default(), Arc::<PodTokens>::default(), (String::new(), 600));
-        let insert = |key| pod.insert(request.clone(), "t".into(), Instant::now() + Duration::from_secs(3_600), key);
+        let insert = |key: String| {
+            pod.insert(request.clone(), "t".into(), Instant::now() + Duration::from_secs(3_600), key.clone());
+            pod.wrote("v", Some(key));
+        };
         let is_notified = async || tokio::time::timeout(Duration::ZERO, pod.changed.notified()).await.is_ok();
         let before = node.subscribe(&pod);
         node.set_key("new");
@@ -91,6 +104,9 @@ mod tests {
         insert(node.subscribe(&pod));
         assert!(node.set_key("new") && pod.current(&request, "new").is_some());
         assert!(!node.set_key("newer"));
+        pod.insert(request.clone(), "t".into(), Instant::now(), node.subscribe(&pod));
+        pod.wrote("v", None);
+        assert!(!node.set_key("newer"), "the file still has the old one");
         pod.clear();
         assert!(node.set_key("newer"));
     }

@@ -170,6 +170,23 @@ async fn a_claim_leads_to_its_volume() {
     assert_eq!(f.sync().await.unwrap(), host.path());
     let error = host::bound_volume(&f.cluster.client(), &f.pod, None, "p-v", true).await.unwrap_err();
     assert!(error.contains("pod is not owner"), "{error}");
+
+    use fairlead_typed::core_v1::PersistentVolume;
+    f.cluster.edit::<PersistentVolume>("pv", |volume| {
+        volume.spec_mut().clear_host_path();
+        volume.spec_mut().local_mut().set_path(host.path().to_str().unwrap());
+    });
+    for (options, annotation, expected) in
+        [("noatime", None, false), ("noatime,ro", None, true), ("rw", Some("ro"), true)]
+    {
+        f.cluster.edit::<PersistentVolume>("pv", |volume| {
+            volume.spec_mut().set_mount_options([options]);
+            volume.metadata_mut().set_annotations(annotation.map(|it| ("volume.beta.kubernetes.io/mount-options", it)));
+        });
+        let mut volumes = PodVolumes::new(Some(f.directory.path().join("other")), f.sources.clone());
+        assert_eq!(volumes.sync(&f.pod, None).await, [""; 0]);
+        assert_eq!(volumes.mounted(&f.pod).unwrap()["v"].read_only, expected, "{options} {annotation:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

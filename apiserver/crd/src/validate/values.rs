@@ -154,7 +154,16 @@ pub(super) fn word(value: &Value, bounds: &Bounds, path: &str) -> Found {
         return Found::default();
     }
     let shown = |word: &Value| word.as_str().map_or_else(|| fairlead_api::field::shown(word), str::to_owned);
-    let supported = bounds.words.iter().map(shown).collect();
+    const SHOWN_BYTES_MAX: usize = 4_096;
+    let (mut supported, mut bytes) = (Vec::new(), 0);
+    for word in bounds.words.iter().map(shown) {
+        bytes += word.len() + 4;
+        if bytes > SHOWN_BYTES_MAX {
+            supported.push("...".to_owned());
+            break;
+        }
+        supported.push(word);
+    }
     let problem = Problem::new(
         Kind::NotSupported,
         path,

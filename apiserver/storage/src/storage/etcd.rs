@@ -38,6 +38,8 @@ use watch::EtcdWatch;
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 const FUTURE: &str = "etcdserver: mvcc: required revision is a future revision";
 const TOO_LARGE: &str = "etcdserver: request is too large";
+/// Far above the limit, the transport refuses the request before the store sees it.
+const MESSAGE_TOO_LARGE: &str = "grpc: received message larger than max";
 /// A lease may expire, or be revoked by somebody, between its grant and its use.
 const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
 
@@ -363,7 +365,7 @@ fn read_error(error: etcd::Error, requested: Revision) -> Error {
 
 fn write_error(error: etcd::Error) -> Error {
     match &error {
-        _ if error.message() == TOO_LARGE => Error::RequestTooLarge,
+        _ if error.message() == TOO_LARGE || error.message().starts_with(MESSAGE_TOO_LARGE) => Error::RequestTooLarge,
         _ if error.is_outcome_unknown() => Error::OutcomeUnknown { source: Arc::new(error.into()) },
         _ => Error::unavailable(error),
     }

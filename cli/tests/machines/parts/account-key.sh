@@ -50,6 +50,9 @@ wait $!
 grep -qF 'has used an old token: the pod default/reads-once' rejected.out
 grep -qF 'has used an old token: a client with a token of the ServiceAccount default/ci' rejected.out
 
+on 1 'fairlead secrets-encrypt rotate-keys' &>>commands.log
+rejects 1 "$ROTATE --finish" '2 may still depend on the old key'
+
 step '--force ends the old tokens and their watches'
 on 1 'kubectl create rolebinding nightly --clusterrole=view --serviceaccount=default:nightly' >/dev/null
 eventually on 1 'kubectl auth can-i watch pods --as=system:serviceaccount:default:nightly'

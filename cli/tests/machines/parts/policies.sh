@@ -93,6 +93,15 @@ on 1 'kubectl expose pod client --name=taker --type=LoadBalancer --port=7001 --t
 eventually prints 1 "kubectl get service taker -o jsonpath='{..ingress[*].ip}' | tr ' ' '\n' | sort" '10.0.0.2 10.0.0.3'
 prints 3 'curl -fsS -m 5 http://10.0.0.1:7001' of-the-node
 
+step 'so does a node port, and a program that comes later takes no node from a Service'
+on 1 'busybox httpd -p 31000 -h www'
+on 2 'busybox httpd -p 7001 -h www'
+eventually on 1 'kubectl get node n1 -o yaml | grep 31000/TCP'
+eventually on 1 'kubectl get node n2 -o yaml | grep -F 7001/TCP+default'
+on 1 'kubectl create service nodeport client --tcp=80 --node-port=31000; kubectl delete networkpolicies --all' >/dev/null
+eventually prints 3 'curl -fsS -m 5 http://10.0.0.2:31000' client
+prints 3 'curl -fsS -m 5 http://10.0.0.1:31000 http://10.0.0.2:7001' 'of-the-node client'
+
 step 'a claim of local-path, an unmasked /proc and a bandwidth annotation'
 apply <<END
 {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data}, spec: {storageClassName: local-path, accessModes: [ReadWriteOnce],

@@ -76,13 +76,21 @@ impl<'a> Members<'a> {
         self.set.spec().update_strategy().type_() != "OnDelete"
     }
 
+    /// Whether no pod will need the current revision again. Surplus pods do not count, and neither do the missing ones of a set
+    /// that is scaled to zero below its partition.
+    fn has_rolled_out(&self) -> bool {
+        let (mut ordinals, rolling) =
+            (identity::ordinals(self.set), self.set.spec().update_strategy().rolling_update());
+        let holds_back = self.is_rolling() && rolling.and_then(|it| it.partition()).is_some_and(|it| it > 0);
+        let is_done = |it: &Member<'_>| it.is_updated && !it.is_terminating && it.health >= Health::Ready;
+        !(ordinals.is_empty() && holds_back)
+            && ordinals.all(|ordinal| self.by_ordinal.get(&ordinal).is_some_and(is_done))
+    }
+
     pub(super) fn status(&self) -> StatefulSetStatus {
         let ready = self.count(|member| member.health >= Health::Ready);
         let updated = self.count(|member| member.is_updated && !member.is_terminating);
-        let wanted = self.set.spec().replicas().unwrap_or(1);
-        // With surplus pods, the updated ones need not be the ready ones.
-        let done = self.count(|member| member.is_updated && !member.is_terminating && member.health >= Health::Ready);
-        let (revision, current) = if self.is_rolling() && done >= wanted {
+        let (revision, current) = if self.has_rolled_out() {
             (self.history.latest.name(), updated)
         } else {
             (self.current.name(), self.count(|member| member.is_current && !member.is_terminating))

@@ -143,6 +143,41 @@ async fn pods_below_the_partition_keep_their_revision_and_a_rollback_renumbers()
 }
 
 #[tokio::test(start_paused = true)]
+async fn scaling_down_to_the_partition_or_to_zero_finishes_no_rollout() {
+    for least in [2, 0] {
+        let cluster = Cluster::new();
+        let _running = running(&cluster, "replicas: 4, updateStrategy: {rollingUpdate: {partition: 2}}").await;
+        deploy(&cluster, "v2");
+        settle(&cluster, 8).await;
+        scale(&cluster, least);
+        settle(&cluster, 8).await;
+        if least > 0 {
+            cluster.delete::<Pod>("web-0");
+        }
+        scale(&cluster, 3);
+        settle(&cluster, 8).await;
+        assert_eq!(images(&cluster), ["v1", "v1", "v2"], "{least}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollout_by_deletions_is_what_a_later_partition_keeps() {
+    let cluster = Cluster::new();
+    let _running = running(&cluster, "replicas: 2, updateStrategy: {type: OnDelete}").await;
+    deploy(&cluster, "v2");
+    ["web-0", "web-1"].into_iter().for_each(|pod| cluster.delete::<Pod>(pod));
+    settle(&cluster, 6).await;
+    cluster.edit::<StatefulSet>("web", |set| {
+        set_image(set.spec_mut().template_mut(), "v3");
+        set.spec_mut().update_strategy_mut().set_type("RollingUpdate");
+        set.spec_mut().update_strategy_mut().rolling_update_mut().set_partition(1);
+    });
+    cluster.delete::<Pod>("web-0");
+    settle(&cluster, 8).await;
+    assert_eq!(images(&cluster), ["v2", "v3"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn on_delete_updates_only_deleted_pods() {
     let cluster = Cluster::new();
     let _running = running(&cluster, "replicas: 2, updateStrategy: {type: OnDelete}").await;

@@ -11,7 +11,7 @@ use fairlead_client::cache::Key;
 use fairlead_client::controller::{Controller, Writer};
 use fairlead_client::typed::{Cached, Delta, Lister};
 use fairlead_client::workqueue::Queue;
-use fairlead_services::{USED_PORTS, service_of, slices_of};
+use fairlead_services::{USED_PORTS, is_port_taken, service_of, slices_of};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{LoadBalancerIngress, LoadBalancerStatus, Node, PortStatus, Service};
 use fairlead_typed::discovery_v1::EndpointSlice;
@@ -23,6 +23,8 @@ use crate::service::{BY_TYPE, is_backend, is_load_balancer};
 
 /// Once a Node has this label, only those with the value `true` are used.
 const ENABLE_LABEL: &str = "svccontroller.k3s.cattle.io/enablelb";
+/// The nodes that have this annotation also publish their ports.
+const NODE_KEY: &str = "fairlead.io/node-key";
 const NODES_MAX: usize = 32;
 
 type Port<'a> = (&'a str, i64);
@@ -56,25 +58,25 @@ fn status(addresses: &[String], ports: &[Port<'_>]) -> LoadBalancerStatus {
     LoadBalancerStatus::default().with_ingress(addresses.iter().map(entry))
 }
 
-/// One of `ports` that a program of the node has, or another namespace's pod. It does not count if the Service had it there first, or if it leads to that node's
-/// own address, as to a pod with `hostNetwork`.
-fn used_on<'a>(
-    node: &Node,
-    service: &Service,
-    ports: &[Port<'a>],
-    slices: &[Cached<EndpointSlice>],
-) -> Option<Port<'a>> {
-    let used = node.annotation(USED_PORTS)?;
-    let is_own = |address: &str| node.status().addresses().iter().any(|it| it.address() == address);
-    let is_served = service.status().load_balancer().ingress().iter().any(|it| is_own(it.ip()));
-    let is_taken = |port: &Port<'_>| {
-        let word = format!("{}/{}", port.1, port.0);
-        let is_foreign =
-            |it: &str| it.split_once('@').map_or(it == word, |(it, of)| it == word && of != service.namespace());
-        used.split(' ').any(is_foreign) && !(is_served && claimed(service).any(|it| it == *port))
+fn addresses_of(node: &Node) -> impl Iterator<Item = &str> {
+    node.status().addresses().iter().map(|it| it.address())
+}
+
+fn is_served_at(service: &Service, node: &Node) -> bool {
+    service.status().load_balancer().ingress().iter().any(|entry| addresses_of(node).any(|it| it == entry.ip()))
+}
+
+/// One of `ports` that a program of the node has, or another namespace's pod.
+fn used_on<'a>(node: &Node, service: &Service, ports: &[Port<'a>]) -> Option<Port<'a>> {
+    let is_taken = |port: &Port<'_>| match node.annotation(USED_PORTS) {
+        Some(used) => is_port_taken(used, port.1, port.0, service.namespace()),
+        // It is about to say.
+        None => {
+            node.annotation(NODE_KEY).is_some()
+                && !(is_served_at(service, node) && claimed(service).any(|it| it == *port))
+        }
     };
-    let mut endpoints = slices.iter().flat_map(|slice| slice.endpoints()).flat_map(|it| it.addresses());
-    ports.iter().copied().find(is_taken).filter(|_| !endpoints.any(is_own))
+    ports.iter().copied().find(is_taken)
 }
 
 fn unavailable((protocol, port): Port<'_>, holder: &str) -> Error {
@@ -111,19 +113,41 @@ impl NodeAddresses {
         NodeAddresses { services, nodes, slices }
     }
 
+    /// The nodes on which one of `ports` is in use, by name. There is none for a Service that leads only to the nodes themselves,
+    /// as to pods with `hostNetwork`.
+    fn taken<'a>(
+        service: &Service,
+        ports: &[Port<'a>],
+        nodes: &[Cached<Node>],
+        slices: &[Cached<EndpointSlice>],
+    ) -> Vec<(Cached<Node>, Port<'a>)> {
+        let mut taken =
+            Vec::from_iter(nodes.iter().filter_map(|node| Some((node.clone(), used_on(node, service, ports)?))));
+        let mut endpoints = slices.iter().flat_map(|slice| slice.endpoints()).flat_map(|it| it.addresses()).peekable();
+        let is_node = |address: &str| nodes.iter().any(|node| addresses_of(node).any(|it| it == address));
+        if !taken.is_empty() && endpoints.peek().is_some() && endpoints.all(is_node) {
+            taken.clear();
+        }
+        taken.sort_by_key(|(node, _)| Key::of(node));
+        taken
+    }
+
     /// External addresses come first. The internal ones are needed too, since a cloud's NAT delivers to those.
     fn addresses(&self, service: &Service, ports: &[Port<'_>]) -> Result<Vec<String>, Error> {
         let (mut nodes, slices) = (self.nodes.list(), slices_of(&self.slices, &Key::of(service)));
+        let taken = NodeAddresses::taken(service, ports, &nodes, &slices);
         let is_selective = nodes.iter().any(|node| node.label(ENABLE_LABEL).is_some());
         nodes.retain(|node| is_backend(node) && (!is_selective || node.label(ENABLE_LABEL) == Some("true")));
-        let taken = nodes
-            .extract_if(.., |node| used_on(node, service, ports, &slices).is_some())
-            .min_by_key(|node| Key::of(node));
-        if let Some(node) = taken.filter(|_| nodes.is_empty())
-            && let Some(port) = used_on(&node, service, ports, &slices)
-        {
-            return Err(unavailable(port, &format!("a program of the node {}", node.name())));
+        nodes.retain(|node| taken.iter().all(|(other, _)| other.name() != node.name()));
+        // A further port must not cost a Service an address at which it works.
+        let is_further = |(node, port): &&(Cached<Node>, Port<'_>)| {
+            is_served_at(service, node) && !claimed(service).any(|it| it == *port)
+        };
+        if let Some((node, port)) = taken.iter().find(is_further).or(taken.first().filter(|_| nodes.is_empty())) {
+            return Err(unavailable(*port, &format!("a program of the node {}", node.name())));
         }
+        // A node can name any address as its own.
+        let is_free = |address: &str| !taken.iter().any(|(node, _)| addresses_of(node).any(|it| it == address));
         let endpoints = slices.iter().flat_map(|slice| slice.endpoints());
         let hosts: BTreeSet<_> =
             endpoints.filter(|it| it.conditions().ready() != Some(false)).filter_map(|it| it.node_name()).collect();
@@ -142,7 +166,10 @@ impl NodeAddresses {
         };
         let mut addresses = Vec::new();
         for kind in ["ExternalIP", "InternalIP"] {
-            let all = nodes.iter().flat_map(|node| node.status().addresses()).filter(|it| it.type_() == kind);
+            let all = nodes
+                .iter()
+                .flat_map(|node| node.status().addresses())
+                .filter(|it| it.type_() == kind && is_free(it.address()));
             for address in all.filter_map(|it| it.address().parse().ok()).filter(fits).take(NODES_MAX) {
                 if !addresses.contains(&address) {
                     addresses.push(address);

@@ -53,7 +53,10 @@ impl Table for Service {
 
 impl Table for PersistentVolume {
     const ROWS: &'static [(Setting<PersistentVolume>, &'static str)] = &[
-        (Field("spec.mountOptions", has_local_mount_options), "a local volume has the options of its file system"),
+        (
+            Field("spec.mountOptions", has_local_mount_options),
+            "but for ro, a local volume has the options of its file system",
+        ),
         (Key("volume.beta.kubernetes.io/mount-options"), "use spec.mountOptions"),
         (Key("pv.beta.kubernetes.io/gid"), "add the group to the pod's supplementalGroups"),
     ];
@@ -90,7 +93,7 @@ fn is_served_without_metallb(service: &Service) -> bool {
 }
 
 fn has_local_mount_options(volume: &PersistentVolume) -> bool {
-    volume.spec().local().is_some() && !volume.spec().mount_options().is_empty()
+    volume.spec().local().is_some() && volume.spec().mount_options().iter().any(|it| !matches!(it, "ro" | "rw"))
 }
 
 impl<K: Kind> Setting<K> {

@@ -98,6 +98,43 @@ async fn data_stays_if_it_is_retained_claimed_or_elsewhere() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_volume_from_a_saved_file_keeps_its_data_until_it_is_bound_and_released_here() {
+    let first = Cluster::new();
+    let running = start(&first);
+    let name = claim(&first, "c", "w", "");
+    first.advance(5).await;
+    let mut saved = first.get::<PersistentVolume>(&name);
+    assert!(plan::was_bound(&saved));
+    drop(running);
+
+    let cluster = Cluster::new();
+    let _running = start(&cluster);
+    saved.metadata_mut().set_resource_version("");
+    saved.metadata_mut().set_uid("");
+    saved.spec_mut().claim_ref_mut().set_uid("of-the-first-cluster");
+    cluster.create(saved.clone());
+    set_released(&cluster, &name);
+    cluster.advance(10).await;
+    let spec =
+        format!("{{volumeName: {name}, accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 1Gi}}}}}}");
+    let again: PersistentVolumeClaim = cluster.create(parse(&format!("metadata: {{name: c}}\nspec: {spec}")));
+    cluster.advance(10).await;
+    assert!(requests(&cluster).is_empty() && has_event(&cluster, "remove spec.claimRef.uid"));
+
+    cluster.edit::<PersistentVolume>(&name, |volume| volume.spec_mut().set_claim_ref(again.object_reference()));
+    cluster.edit_status::<PersistentVolume>(&name, |volume| volume.status_mut().set_phase("Bound"));
+    cluster.create(PersistentVolume::named("", "by-hand").with_spec(saved.spec().clone()));
+    cluster.advance(5).await;
+    cluster.delete::<PersistentVolumeClaim>("c");
+    set_released(&cluster, &name);
+    cluster.advance(10).await;
+    assert!(requests(&cluster).is_empty() && has_event(&cluster, "the volume by-hand leads to it"));
+    cluster.force_delete::<PersistentVolume>("by-hand");
+    cluster.advance(60).await;
+    assert_eq!(requests(&cluster), [name]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn deletions_beyond_the_limit_wait_for_confirmations() {
     let cluster = Cluster::new();
     let _running = start(&cluster);

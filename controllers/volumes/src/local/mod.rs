@@ -41,6 +41,8 @@ const WAITING_BY_CLASS: Index<PersistentVolumeClaim> = Index::new("local-waiting
 enum Work {
     DefaultClass,
     Claim(Key),
+    /// The record that a volume has its claim.
+    Binding(String),
     /// The deletions on a node.
     Node(String),
 }
@@ -50,6 +52,7 @@ impl fmt::Display for Work {
         match self {
             Work::DefaultClass => f.write_str("default class"),
             Work::Claim(key) => write!(f, "claim {key}"),
+            Work::Binding(name) => write!(f, "binding of {name}"),
             Work::Node(name) => write!(f, "node {name}"),
         }
     }
@@ -78,10 +81,15 @@ pub(crate) async fn run(context: Context) -> Result<(), Error> {
         if plan::needs_k3s_class(delta.object()) {
             queue.add(Work::DefaultClass);
         }
+        let volume = delta.object().spec().volume_name();
+        if !volume.is_empty() {
+            queue.add(Work::Binding(volume.to_owned()));
+        }
     });
     let volumes = controller.watch::<PersistentVolume>(|delta, queue| {
         if let Some(node) = plan::node_of(delta.object()) {
             queue.add(Work::Node(node.to_owned()));
+            queue.add(Work::Binding(delta.object().name().to_owned()));
         }
     });
     let lister = claims.clone();
@@ -102,6 +110,7 @@ impl Reconciler for Provisioner {
         match work {
             Work::DefaultClass => self.ensure_class(writer).await.map(|()| Next::Done),
             Work::Claim(key) => self.provision(key, writer).await.map(|()| Next::Done),
+            Work::Binding(name) => self.record_binding(name, writer).await.map(|()| Next::Done),
             Work::Node(name) => self.reclaim(name, writer).await,
         }
     }
@@ -164,6 +173,19 @@ impl Provisioner {
         Ok(())
     }
 
+    async fn record_binding(&self, name: &str, writer: &Writer) -> Result<(), Error> {
+        let volume = self.volumes.named("", name).filter(|it| plan::node_of(it).is_some() && !plan::was_bound(it));
+        if let Some(volume) = volume
+            && let Some(target) = volume.spec().claim_ref()
+            && self.claims.named(target.namespace(), target.name()).is_some_and(|claim| claim.uid() == target.uid())
+        {
+            let mut recorded = volume.to_mut();
+            recorded.metadata_mut().annotations_mut().insert(plan::BINDING, plan::binding(&volume));
+            writer.update(&recorded).await?;
+        }
+        Ok(())
+    }
+
     async fn reclaim(&self, name: &str, writer: &Writer) -> Result<Next, Error> {
         let node = self.nodes.named("", name);
         let known: Vec<_> = node.iter().flat_map(|node| plan::requests(node)).collect();
@@ -181,6 +203,20 @@ impl Provisioner {
                 release_finalizer(volume, writer).await?;
             } else if state.is_some() && volume.is_terminating() {
                 wanted.push(volume.name());
+            } else if !plan::was_bound(volume) && volume.is_terminating() {
+                release_finalizer(volume, writer).await?;
+            } else if !plan::was_bound(volume) {
+                let message = format!(
+                    "the data stays, because this volume was not seen with its claim, as after both were created from a saved file. To \
+                     bind it again, remove spec.claimRef.uid. To delete the data, set the annotation {}={}",
+                    plan::BINDING,
+                    plan::binding(volume)
+                );
+                self.recorder.record(&***volume, Severity::Warning, "VolumeKept", message);
+            } else if let Some(other) = self.volumes.list().iter().find(|other| plan::is_inside(other, volume)) {
+                let message = format!("the data stays while the volume {} leads to it", other.name());
+                self.recorder.record(&***volume, Severity::Warning, "VolumeKept", message);
+                next = Next::Retry;
             } else if path.is_none()
                 || node.as_ref().and_then(|node| plan::path(node, volume.name())).as_deref() != path
             {

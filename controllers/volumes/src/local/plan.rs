@@ -23,6 +23,8 @@ pub(super) const DELETE: &str = "Delete";
 pub(super) const DELETED: &str = "Deleted";
 /// On a claim, by the scheduler; on a volume, by the provisioner.
 pub(super) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+/// On a volume: its own UID and its claim's, once both have existed here. A saved copy that is created again has other UIDs.
+pub(super) const BINDING: &str = "fairlead.io/local-volume-binding";
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 const HOSTNAME: &str = "kubernetes.io/hostname";
@@ -48,6 +50,25 @@ pub(crate) fn node_of(volume: &PersistentVolume) -> Option<&str> {
 
 pub(super) fn is_held(volume: &PersistentVolume) -> bool {
     volume.finalizers().any(|each| each == FINALIZER)
+}
+
+/// The value of [`BINDING`] for the volume's present claim.
+pub(super) fn binding(volume: &PersistentVolume) -> String {
+    format!("{}/{}", volume.uid(), volume.spec().claim_ref().map_or("", |claim| claim.uid()))
+}
+
+/// Without this, a missing claim does not show that its owner has let the data go.
+pub(super) fn was_bound(volume: &PersistentVolume) -> bool {
+    volume.annotation(BINDING) == Some(&binding(volume))
+}
+
+/// Whether another volume leads to this one's directory, or into it.
+pub(super) fn is_inside(other: &PersistentVolume, volume: &PersistentVolume) -> bool {
+    let path = |it: &PersistentVolume| {
+        let spec = it.spec();
+        spec.local().map(|it| it.path()).or(spec.host_path().map(|it| it.path())).map(std::path::PathBuf::from)
+    };
+    other.uid() != volume.uid() && path(other).zip(path(volume)).is_some_and(|(inner, outer)| inner.starts_with(outer))
 }
 
 pub(super) fn is_reclaimable(volume: &PersistentVolume) -> bool {

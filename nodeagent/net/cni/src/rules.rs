@@ -182,7 +182,7 @@ pub fn guard_loopback() -> Guard {
     let (mut rules, chain) = (Ruleset::default(), loopback_guard());
     let name = chain.name().clone();
     rules.add(chain);
-    Guard { name: "fairlead-loopback-guard", rules, follows: HOST_PORTS_TABLE, chain: name }
+    Guard { name: "fairlead-loopback-guard", rules, follows: HOST_PORTS_TABLE, chain: name, is_wanted_at_first: false }
 }
 
 fn ruleset(sandboxes: &[Sandbox]) -> Ruleset {

@@ -31,6 +31,8 @@ pub struct Guard {
     pub follows: &'static str,
     /// The chain.
     pub chain: Name,
+    /// Whether it is wanted if the other table is missing from the start.
+    pub is_wanted_at_first: bool,
 }
 
 /// Whether the `inet` family has this table.
@@ -46,7 +48,7 @@ impl Guard {
                 sleep(RETRY_MAX).await;
             }
         };
-        let (mut holder, mut is_wanted) = (None, false);
+        let (mut holder, mut is_wanted) = (None, self.is_wanted_at_first);
         let (mut retry_at, mut delay) = (Instant::now(), CREATED_WITHIN);
         loop {
             is_wanted = inventory::has_chain(&socket, self.follows, &self.chain).unwrap_or(is_wanted);

@@ -47,5 +47,5 @@ pub fn guard(interfaces: &[Interface]) -> Guard {
     let mut rules = Ruleset::default();
     rules.add(base_chain("guard", "forward", PRIORITY, forward.collect()));
     rules.add(base_chain("guard", "output", PRIORITY, from_proxy.collect()));
-    Guard { name: GUARD_TABLE, rules, follows: TABLE, chain: isolating() }
+    Guard { name: GUARD_TABLE, rules, follows: TABLE, chain: isolating(), is_wanted_at_first: true }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use fairlead_client::typed::Cached;
 use fairlead_nft::{Family, Protocol};
-use fairlead_services::Unreachable;
+use fairlead_services::{USED_PORTS, Unreachable, is_port_taken};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Node, PortStatus, Service, ServicePort};
 use fairlead_typed::discovery_v1::{Endpoint, EndpointSlice};
@@ -33,6 +33,8 @@ pub(crate) struct Host {
     /// At most one of each family.
     pub(crate) primary_addresses: Vec<IpAddr>,
     pub(crate) pod_cidrs: Vec<IpNet>,
+    /// The Node's [`USED_PORTS`].
+    pub(crate) used_ports: String,
 }
 
 impl Host {
@@ -49,6 +51,7 @@ impl Host {
             zone: node.and_then(|node| node.label(ZONE_LABEL)).map(str::to_owned),
             primary_addresses: Family::ALL.into_iter().filter_map(primary).collect(),
             pod_cidrs: pod_cidrs.filter_map(|cidr| cidr.parse().ok()).collect(),
+            used_ports: node.and_then(|node| node.annotation(USED_PORTS)).unwrap_or_default().to_owned(),
         }
     }
 
@@ -186,6 +189,12 @@ impl Plan {
                 |it: &PortStatus| it.port() == service_port.port() && Protocol::parse(it.protocol()) == Some(protocol);
             let accepting = ingresses.iter().filter(|each| each.ports().is_empty() || each.ports().iter().any(is_same));
             let balancer_ips = plan.addresses("load balancer IP", accepting.map(|each| each.ip()));
+            let mut node_port = port_number(service_port.node_port());
+            if let Some(taken) = node_port.take_if(|port| {
+                is_port_taken(&host.used_ports, (*port).into(), service_port.protocol(), service.namespace())
+            }) {
+                plan.problems.insert(format!("node port {taken} is left out, because a program of this node has it"));
+            }
             for cluster_ip in plan.cluster_ips.clone() {
                 let family = Family::of(cluster_ip);
                 let candidates = plan.candidates(host, family, service_port, slices);
@@ -196,7 +205,7 @@ impl Plan {
                 let backends = select_reachable(host, candidates, unreachable);
                 let backends = Arc::new(Backends { affinity: affinity(service, service_port), ..backends });
                 let claims = std::iter::once((Role::ClusterIp, Some(cluster_ip), port))
-                    .chain(port_number(service_port.node_port()).map(|port| (Role::NodePort, None, port)))
+                    .chain(node_port.map(|port| (Role::NodePort, None, port)))
                     .chain(balancer_ips.iter().map(|ip| (Role::LoadBalancer, Some(*ip), port)))
                     .chain(external_ips.iter().map(|ip| (Role::ExternalIp, Some(*ip), port)));
                 for (role, ip, port) in claims.filter(|(_, ip, _)| ip.is_none_or(|ip| Family::of(ip) == family)) {

@@ -82,6 +82,9 @@ pub struct Spec {
     /// How other nodes are probed, if a part avoids unreachable endpoints.
     #[serde(default)]
     probes: Option<crate::reachability::Config>,
+    /// Whether the agent enforces NetworkPolicy.
+    #[serde(default)]
+    policy: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -79,7 +79,7 @@ pub async fn run(spec: &Spec, log_error: Option<String>, shutdown: CancellationT
         let relay = shutdown.run_until_cancelled(run_relay(spec, &problems));
         tokio::select! {
             _ = async { tokio::join!(run_dns(spec, &context, &reachability, &problems), relay, shutdown.cancelled()) } => {}
-            _ = async { tokio::join!(accept, follow_certificate(spec, &client), run_guards()) } => {}
+            _ = async { tokio::join!(accept, follow_certificate(spec, &client), run_guards(spec)) } => {}
         }
     };
     tokio::join!(run_ingress(spec, &context, &reachability, &problems), exclusive, probe);
@@ -195,10 +195,10 @@ async fn follow_certificate(spec: &Spec, client: &Client) {
 }
 
 /// Holds the tables that keep pods closed after a flush of nftables, also while the agent is down.
-async fn run_guards() {
+async fn run_guards(spec: &Spec) {
     let interfaces = Vec::from_iter([ROUTED_PREFIX, BRIDGE_PREFIX].into_iter().filter_map(Interface::prefix));
     let (policies, loopback) = (fairlead_policy_rules::guard(&interfaces), fairlead_cni::guard_loopback());
-    tokio::join!(policies.run(), loopback.run());
+    tokio::join!(futures::future::OptionFuture::from(spec.policy.then(|| policies.run())), loopback.run());
 }
 
 async fn run_relay(spec: &Spec, problems: &Problems<'_>) {

@@ -100,7 +100,17 @@ impl Supervisor {
             trusted_proxies: options.trusted_proxies.iter().map(ToString::to_string).collect(),
         });
         let ipip = (settings.backend == Backend::Ipip).then_some(address);
-        Ok(Spec { log, binary, access, node: problems.node.to_owned(), dns, ingress, ipip, probes: None })
+        Ok(Spec {
+            log,
+            binary,
+            access,
+            node: problems.node.to_owned(),
+            dns,
+            ingress,
+            ipip,
+            probes: None,
+            policy: settings.policy,
+        })
     }
 
     /// Adopts or starts one process, and returns how it has ended.

@@ -161,7 +161,7 @@ mod tests {
     use super::super::jwt::testing::key;
     use super::super::jwt::{PrivateKey, PublicKey};
     use super::*;
-    use crate::authn::service_account::Discovery;
+    use crate::authn::service_account::{self, Discovery, KeySet};
     use crate::remote::testing::{Server, serve};
     use crate::world::testing::Still;
 
@@ -173,10 +173,11 @@ mod tests {
             let url = own.lock().unwrap().clone();
             let keys = keys.lock().unwrap();
             let address = url.trim_start_matches("https://");
-            let Discovery { configuration, keys } = Discovery::new(&url, "", address, &keys).unwrap();
+            let keys = service_account::Keys::new(KeySet { signing: key(), trusted: keys.clone() });
+            let documents = Discovery::new(&url, "", address, keys).unwrap();
             match path {
-                "/.well-known/openid-configuration" => configuration,
-                "/openid/v1/jwks" => keys,
+                "/.well-known/openid-configuration" => documents.configuration(),
+                "/openid/v1/jwks" => documents.keys(),
                 _ => String::new(),
             }
         })
