@@ -315,7 +315,7 @@ mod tests {
     #[test]
     fn an_endless_token_file_is_rejected() {
         let token = ServerOptions::of_line("server --token-file=/dev/zero").common.token(Role::Server);
-        assert!(token.map(drop).unwrap_err().to_string().contains("malformed"));
+        assert!(token.map(drop).unwrap_err().to_string().contains("/dev/zero is larger than"));
     }
 
     #[test]

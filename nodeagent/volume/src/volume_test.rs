@@ -171,11 +171,18 @@ async fn a_claim_leads_to_its_volume() {
     let error = host::bound_volume(&f.cluster.client(), &f.pod, None, "p-v", true).await.unwrap_err();
     assert!(error.contains("pod is not owner"), "{error}");
 
-    use fairlead_typed::core_v1::PersistentVolume;
-    f.cluster.edit::<PersistentVolume>("pv", |volume| {
-        volume.spec_mut().clear_host_path();
-        volume.spec_mut().local_mut().set_path(host.path().to_str().unwrap());
-    });
+    use fairlead_typed::core_v1::{Node, PersistentVolume};
+    let mut local: PersistentVolume = parse(
+        "metadata: {name: pv}
+spec:
+  accessModes: [ReadWriteOnce]
+  capacity: {storage: 1Gi}
+  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: none, operator: DoesNotExist}]}]}}",
+    );
+    local.spec_mut().set_claim_ref(claim.object_reference());
+    local.spec_mut().local_mut().set_path(host.path().to_str().unwrap());
+    f.cluster.force_delete::<PersistentVolume>("pv");
+    f.cluster.create(local);
     for (options, annotation, expected) in
         [("noatime", None, false), ("noatime,ro", None, true), ("rw", Some("ro"), true)]
     {
@@ -184,7 +191,7 @@ async fn a_claim_leads_to_its_volume() {
             volume.metadata_mut().set_annotations(annotation.map(|it| ("volume.beta.kubernetes.io/mount-options", it)));
         });
         let mut volumes = PodVolumes::new(Some(f.directory.path().join("other")), f.sources.clone());
-        assert_eq!(volumes.sync(&f.pod, None).await, [""; 0]);
+        assert_eq!(volumes.sync(&f.pod, Some(&Node::named("", "n"))).await, [""; 0]);
         assert_eq!(volumes.mounted(&f.pod).unwrap()["v"].read_only, expected, "{options} {annotation:?}");
     }
 }

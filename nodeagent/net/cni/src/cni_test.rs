@@ -69,9 +69,8 @@ async fn a_tunnels_port_admits_only_the_nodes() {
     fairlead_nft::skip_without_root!();
     let node = Namespace::enter();
     let outside = node.attach("uplink", &["198.18.0.2"]);
-    node.shell("ip addr add 198.18.0.1/24 dev uplink");
     node.serve("node", &[53, 8472]);
-    let (mut rules, own) = (PodRules::new("10.1.0.0/16".parse().unwrap(), true, None), IpAddr::from([198, 18, 0, 1]));
+    let (mut rules, own) = (PodRules::new("10.1.0.0/16".parse().unwrap(), true, None), IpAddr::from([169, 254, 1, 1]));
     for (peer, is_admitted) in [(3, false), (2, true), (4, false)] {
         rules.admit_senders(&fairlead_nft::text!("udp dport 8472"), [[198, 18, 0, peer].into()].into());
         rules.ensure().await.unwrap();
