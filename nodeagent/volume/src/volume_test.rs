@@ -183,17 +183,15 @@ spec:
     local.spec_mut().local_mut().set_path(host.path().to_str().unwrap());
     f.cluster.force_delete::<PersistentVolume>("pv");
     f.cluster.create(local);
-    for (options, annotation, expected) in
-        [("noatime", None, false), ("noatime,ro", None, true), ("rw", Some("ro"), true)]
-    {
-        f.cluster.edit::<PersistentVolume>("pv", |volume| {
-            volume.spec_mut().set_mount_options([options]);
-            volume.metadata_mut().set_annotations(annotation.map(|it| ("volume.beta.kubernetes.io/mount-options", it)));
-        });
+    for (options, expected) in [("noatime", false), ("noatime,ro", true), ("ro,rw", false)] {
+        f.cluster.edit::<PersistentVolume>("pv", |volume| volume.spec_mut().set_mount_options([options]));
         let mut volumes = PodVolumes::new(Some(f.directory.path().join("other")), f.sources.clone());
         assert_eq!(volumes.sync(&f.pod, Some(&Node::named("", "n"))).await, [""; 0]);
-        assert_eq!(volumes.mounted(&f.pod).unwrap()["v"].read_only, expected, "{options} {annotation:?}");
+        assert_eq!(volumes.mounted(&f.pod).unwrap()["v"].read_only, expected, "{options}");
     }
+    let older =
+        "metadata: {annotations: {volume.beta.kubernetes.io/mount-options: 'hard, ro'}}\nspec: {mountOptions: [soft]}";
+    assert_eq!(host::mount_options(&parse(older)), ["hard", "ro"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -57,7 +57,6 @@ impl Table for PersistentVolume {
             Field("spec.mountOptions", has_local_mount_options),
             "but for ro, a local volume has the options of its file system",
         ),
-        (Key("volume.beta.kubernetes.io/mount-options"), "use spec.mountOptions"),
         (Key("pv.beta.kubernetes.io/gid"), "add the group to the pod's supplementalGroups"),
     ];
 }
