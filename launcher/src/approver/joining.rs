@@ -54,13 +54,13 @@ pub(super) async fn review(
     {
         return Ok(None);
     }
-    let (node, was_deleted) =
-        (Api::<Node>::new(client).get(&name).await?, deletions::is_recorded(client, &name).await?);
+    let (node, record) = (Api::<Node>::new(client).get(&name).await?, deletions::read(client, &name).await?);
     // A running node registers again before its certificate ends. If it names no key, it is known only by the token.
-    let node = node.filter(|node| !was_deleted || node.annotation(NODE_KEY).is_some());
+    let node =
+        node.filter(|node| !record.as_ref().is_some_and(deletions::is_vacant) || node.annotation(NODE_KEY).is_some());
     let verdict = verdict(node.as_ref(), &key);
-    if verdict.is_some() && was_deleted {
-        deletions::forget(client, &name).await?;
+    if let Some(record) = record.filter(|_| verdict.is_some()) {
+        deletions::admit(client, record, &key).await?;
     }
     Ok(verdict)
 }

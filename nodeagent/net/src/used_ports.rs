@@ -12,14 +12,15 @@ use fairlead_cni::Sandbox;
 use fairlead_nft::Protocol;
 use fairlead_nft::sockets::{self, Listener};
 use fairlead_services::{INGRESS_MARK, USED_PORTS};
-use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Node, Service};
+use fairlead_typed::{InstantExt as _, Kind as _};
 use tokio::time::{Instant, sleep};
 
 use crate::problems::{CHECK_INTERVAL, Problems};
 
 /// A program keeps its port for this long, so that a waiting Service does not get it during a restart or a reboot.
 const KEPT_FOR: Duration = Duration::from_secs(600);
+const JOINED_WITHIN: Duration = Duration::from_secs(20);
 /// From here on, UDP sockets without a peer are mostly those of clients.
 const EPHEMERAL_MIN: u16 = 32_768;
 /// So that the annotation stays within the limit of a Node.
@@ -60,18 +61,21 @@ fn host_ports(sandbox: &Sandbox, node: &Node) -> impl Iterator<Item = (Port, Dur
 /// The namespace of the Service that has a port on this node now.
 fn served_by(port: &str, services: &[Cached<Service>], node: &Node) -> Option<String> {
     let is_it = |number: i64, protocol: &str| port.split('@').next() == Some(&format!("{number}/{protocol}"));
+    // A node that has just joined has its programs before any node port.
+    let age =
+        node.meta().creation_timestamp().map_or(Duration::MAX, |created| fairlead_client::clock::now().since(created));
     let has_it = |service: &&Cached<Service>| {
         let entries = service.status().load_balancer().ingress().iter();
         let own = entries.filter(|entry| node.status().addresses().iter().any(|it| it.address() == entry.ip()));
         own.flat_map(|entry| entry.ports()).any(|it| is_it(it.port(), it.protocol()))
-            || service.spec().ports().iter().any(|it| is_it(it.node_port(), it.protocol()))
+            || age > JOINED_WITHIN && service.spec().ports().iter().any(|it| is_it(it.node_port(), it.protocol()))
     };
     services.iter().find(has_it).map(|service| service.namespace().to_owned())
 }
 
-/// When each port of the annotation is given up.
+/// When each port of the annotation is given up, and its last value.
 #[derive(Default)]
-struct Memory(BTreeMap<Port, Instant>);
+struct Memory(BTreeMap<Port, Instant>, String);
 
 impl Memory {
     /// The next value of the annotation. A port that has been removed from it by hand stays away unless it is open.
@@ -88,8 +92,9 @@ impl Memory {
         let kept = known.keys().map(|port| ((*port).to_owned(), earlier.get(*port).copied().unwrap_or(now + KEPT_FOR)));
         self.0.extend(kept.filter(|(_, until)| now < *until));
         self.0.extend(open.into_iter().map(|(port, kept_for)| (port, now + kept_for)));
-        let word = |port: &Port| match known.get(port.as_str()) {
-            Some(word) => (*word).to_owned(),
+        let last = |port: &str| self.1.split(' ').find(|word| word.split('+').next() == Some(port));
+        let word = |port: &Port| match known.get(port.as_str()).copied().or_else(|| last(port)) {
+            Some(word) => word.to_owned(),
             None => served_by(port).map_or(port.clone(), |namespace| format!("{port}+{namespace}")),
         };
         let words = Vec::from_iter(self.0.keys().take(PORTS_MAX).map(word));
@@ -97,7 +102,8 @@ impl Memory {
         for (port, until) in earlier.into_iter().filter(|(_, until)| now < *until + KEPT_FOR) {
             self.0.entry(port).or_insert(until);
         }
-        words.join(" ")
+        self.1 = words.join(" ");
+        self.1.clone()
     }
 }
 
@@ -159,6 +165,15 @@ mod tests {
         let open = vec![("80/TCP".to_owned(), Duration::ZERO), ("7001/TCP".to_owned(), KEPT_FOR)];
         let first = memory.next("53/UDP", open, |port| (port != "80/TCP").then(|| "web".to_owned()));
         assert_eq!(first, "53/UDP 7001/TCP+web 80/TCP");
+        let mut again = Memory::default();
+        for owner in [None, Some("late")] {
+            let open = vec![("31000/TCP".to_owned(), KEPT_FOR)];
+            assert_eq!(
+                again.next("", open, |_| owner.map(str::to_owned)),
+                "31000/TCP",
+                "an annotation that was removed"
+            );
+        }
         tokio::time::advance(KEPT_FOR / 2).await;
         let mut after = |published: &str| memory.next(published, Vec::new(), |_| None);
         for _ in 0..2 {

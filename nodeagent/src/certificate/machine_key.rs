@@ -29,15 +29,14 @@ fn read(path: &Path) -> Result<Option<KeyPair>, String> {
         .find_map(|it| KeyPair::try_from(&it.bytes[..]).ok()))
 }
 
-/// A key that is missing is taken from the current certificate, as after an upgrade. Only without one is it generated.
+/// The current certificate's key counts, since another release may have renewed it. Only without any is one generated.
 pub(super) fn load_or_create(cert_dir: &Path) -> Result<KeyPair, String> {
-    let path = cert_dir.join(FILE);
-    if let Some(key) = read(&path)? {
-        return Ok(key);
-    }
-    let key = match read(&Store::new(cert_dir, "kubelet-client").current_path())? {
-        Some(key) => key,
-        None => fairlead_tls::generate_key().map_err(|error| format!("cannot generate a key: {error}"))?,
+    let (path, certificate) = (cert_dir.join(FILE), Store::new(cert_dir, "kubelet-client").current_path());
+    let key = match (read(&path)?, read(&certificate)?) {
+        (Some(stored), None) => return Ok(stored),
+        (Some(stored), Some(current)) if stored.der_bytes() == current.der_bytes() => return Ok(stored),
+        (_, Some(current)) => current,
+        (None, None) => fairlead_tls::generate_key().map_err(|error| format!("cannot generate a key: {error}"))?,
     };
     files::write_private(&path, key.serialize_pem().as_bytes())?;
     Ok(key)

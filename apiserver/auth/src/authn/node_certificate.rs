@@ -17,8 +17,8 @@ use super::{Authenticated, Authenticator, Peer, Refused};
 use crate::expiring::{Expiring, Key};
 use crate::objects::Objects;
 
-const NODES: GroupResource = GroupResource::of("", "nodes");
-const CONFIG_MAPS: GroupResource = GroupResource::of("", "configmaps");
+static NODES: GroupResource = GroupResource::of("", "nodes");
+static CONFIG_MAPS: GroupResource = GroupResource::of("", "configmaps");
 /// The annotation with the SHA-256 of the machine's public key, in hex.
 const NODE_KEY: &str = "fairlead.io/node-key";
 /// With a Node's name, that of the ConfigMap in `kube-system` that records its deletion.
@@ -42,19 +42,31 @@ impl NodeCertificates {
         NodeCertificates { certificates, objects, accepted: Expiring::new(ACCEPTED_MAX) }
     }
 
-    /// Why a certificate for `key` does not count. The store confirms what a cache says, since that may be behind.
-    async fn objection(&self, node: &str, key: &str) -> Result<Option<String>, Status> {
-        let (objects, record) = (&self.objects, format!("{DELETED}{node}"));
-        if objects.get(&CONFIG_MAPS, "kube-system", &record).await?.is_some()
-            && objects.get_live(&CONFIG_MAPS, "kube-system", &record).await?.is_some()
-        {
-            return Ok(Some(format!("the Node {node} was deleted, as the ConfigMap kube-system/{record} records")));
+    /// Why a certificate for `key` does not count, by the caches or by the store.
+    async fn objection(&self, name: &str, key: &str, is_live: bool) -> Result<Option<String>, Status> {
+        let read = async |resource, namespace, name: &str| match is_live {
+            true => self.objects.get_live(resource, namespace, name).await,
+            false => self.objects.get(resource, namespace, name).await,
+        };
+        let node = read(&NODES, "", name).await?;
+        if let Some(record) = read(&CONFIG_MAPS, "kube-system", &format!("{DELETED}{name}")).await? {
+            // Once a machine has been admitted for the name again, only that one may register.
+            let admitted = record.fields.map("data").and_then(|data| data.text("key"));
+            if admitted.is_none_or(|admitted| node.is_none() && admitted != key) {
+                return Ok(Some(format!(
+                    "the Node {name} was deleted, as the ConfigMap kube-system/{DELETED}{name} records"
+                )));
+            }
         }
         let names_another =
             |it: Arc<Object>| it.annotations().any(|(annotation, named)| annotation == NODE_KEY && named != key);
-        let is_foreign = objects.get(&NODES, "", node).await?.is_some_and(names_another)
-            && objects.get_live(&NODES, "", node).await?.is_some_and(names_another);
-        Ok(is_foreign.then(|| format!("the Node {node} names another key in {NODE_KEY}")))
+        Ok(node.is_some_and(names_another).then(|| format!("the Node {name} names another key in {NODE_KEY}")))
+    }
+
+    /// The store confirms what the caches say, since those may be behind.
+    async fn confirmed_objection(&self, name: &str, key: &str) -> Option<String> {
+        self.objection(name, key, false).await.ok()??;
+        self.objection(name, key, true).await.ok()?
     }
 }
 
@@ -73,7 +85,7 @@ impl Authenticator for NodeCertificates {
         }
         let key = Sha256::digest(Certificate::from_der(leaf).map_err(Refused::because)?.public_key_der());
         let key: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
-        if let Ok(Ok(Some(objection))) = tokio::time::timeout(LOOKUP_WITHIN, self.objection(node, &key)).await {
+        if let Ok(Some(objection)) = tokio::time::timeout(LOOKUP_WITHIN, self.confirmed_objection(node, &key)).await {
             return Err(Refused::revoked(objection));
         }
         self.accepted.put(digest, (), ACCEPTED_FOR);
@@ -117,5 +129,11 @@ mod tests {
             format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {DELETED}a, namespace: kube-system}}}}");
         objects.create(&CONFIG_MAPS, object(&record)).await.unwrap();
         assert_eq!(accepted("/api/v1/pods").await, [false, false, true]);
+        objects.delete(&NODES, "", "a", "").await.unwrap();
+        let mut admitted =
+            (*objects.get(&CONFIG_MAPS, "kube-system", &format!("{DELETED}a")).await.unwrap().unwrap()).clone();
+        admitted.fields.map_entry("data").insert("key", key);
+        objects.update(&CONFIG_MAPS, "", admitted).await.unwrap();
+        assert_eq!(accepted("/api/v1/pods").await, [true, false, true]);
     }
 }

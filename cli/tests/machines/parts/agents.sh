@@ -62,7 +62,8 @@ eventually prints 1 "$as_new" 401
 step 'a running agent and a running server come back after their Nodes are deleted'
 on 1 'kubectl delete node new n1' >/dev/null
 for machine in 1 4; do logs $machine 'the apiserver rejects the client certificate'; done
-eventually prints 1 'kubectl get configmaps -n kube-system -l fairlead.io/deleted-node -o name' ''
+eventually prints 1 'kubectl get configmaps -n kube-system -l fairlead.io/deleted-node -o jsonpath={..data.key} | wc -w' 2
+eventually on 4 'kubectl --kubeconfig /var/lib/fairlead/agent/pki/node.kubeconfig get pods'
 eventually prints 1 "$READY_NODES" 'n1 n2 n3 new'
 
 step 'a request for a name in use is not approved later, once its token is revoked'

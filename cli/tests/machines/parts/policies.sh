@@ -74,6 +74,9 @@ times_out on 1 "curl -s -m 2 http://$address"
 ! responds two 200 2 2>/dev/null || fail "the pod's own ingress has reached it"
 start_node 2 "$(manual cluster/setup.md 'fairlead agent')"
 eventually from_three
+tables=$(on 1 'nft list tables | grep -v guard | sort')
+on 1 'nft flush ruleset'
+eventually prints 1 'nft list tables | grep -v guard | sort' "$(xargs <<<"$tables")"
 
 step 'the tunnel admits only nodes'
 boot 4

@@ -135,6 +135,29 @@ async fn a_volume_from_a_saved_file_keeps_its_data_until_it_is_bound_and_release
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_retained_volume_keeps_its_data_when_a_saved_file_brings_its_policy_back() {
+    let cluster = Cluster::new();
+    let _running = start(&cluster);
+    let name = claim(&cluster, "c", "w", "");
+    let set_policy = async |policy: &str| {
+        cluster.advance(5).await;
+        cluster.edit::<PersistentVolume>(&name, |it| it.spec_mut().set_persistent_volume_reclaim_policy(policy));
+    };
+    set_policy("Retain").await;
+    cluster.delete::<PersistentVolumeClaim>("c");
+    set_released(&cluster, &name);
+    set_policy("Delete").await;
+    cluster.advance(10).await;
+    assert!(requests(&cluster).is_empty() && has_event(&cluster, plan::ABANDONED));
+    cluster.edit::<PersistentVolume>(&name, |it| {
+        let uid = it.uid().to_owned();
+        it.metadata_mut().annotations_mut().insert(plan::ABANDONED, uid);
+    });
+    cluster.advance(10).await;
+    assert_eq!(requests(&cluster), [&*name]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn deletions_beyond_the_limit_wait_for_confirmations() {
     let cluster = Cluster::new();
     let _running = start(&cluster);

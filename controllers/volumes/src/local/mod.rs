@@ -174,13 +174,18 @@ impl Provisioner {
     }
 
     async fn record_binding(&self, name: &str, writer: &Writer) -> Result<(), Error> {
-        let volume = self.volumes.named("", name).filter(|it| plan::node_of(it).is_some() && !plan::was_bound(it));
-        if let Some(volume) = volume
-            && let Some(target) = volume.spec().claim_ref()
-            && self.claims.named(target.namespace(), target.name()).is_some_and(|claim| claim.uid() == target.uid())
-        {
+        let Some(volume) = self.volumes.named("", name).filter(|it| plan::node_of(it).is_some()) else { return Ok(()) };
+        let has_claim = volume.spec().claim_ref().is_some_and(|target| {
+            self.claims.named(target.namespace(), target.name()).is_some_and(|claim| claim.uid() == target.uid())
+        });
+        let annotation = match () {
+            () if has_claim => plan::BINDING,
+            () if plan::is_retained(&volume) && !volume.is_terminating() => plan::RETAINED,
+            () => return Ok(()),
+        };
+        if volume.annotation(annotation) != Some(&plan::binding(&volume)) {
             let mut recorded = volume.to_mut();
-            recorded.metadata_mut().annotations_mut().insert(plan::BINDING, plan::binding(&volume));
+            recorded.metadata_mut().annotations_mut().insert(annotation, plan::binding(&volume));
             writer.update(&recorded).await?;
         }
         Ok(())
@@ -203,14 +208,14 @@ impl Provisioner {
                 release_finalizer(volume, writer).await?;
             } else if state.is_some() && volume.is_terminating() {
                 wanted.push(volume.name());
-            } else if !plan::was_bound(volume) && volume.is_terminating() {
+            } else if !plan::was_let_go(volume) && volume.is_terminating() {
                 release_finalizer(volume, writer).await?;
-            } else if !plan::was_bound(volume) {
+            } else if !plan::was_let_go(volume) {
                 let message = format!(
-                    "the data stays, because this volume was not seen with its claim, as after both were created from a saved file. To \
+                    "the data stays, because this volume was retained, or was created from a saved file without its claim. To \
                      bind it again, remove spec.claimRef.uid. To delete the data, set the annotation {}={}",
-                    plan::BINDING,
-                    plan::binding(volume)
+                    plan::ABANDONED,
+                    volume.uid()
                 );
                 self.recorder.record(&***volume, Severity::Warning, "VolumeKept", message);
             } else if let Some(other) = self.volumes.list().iter().find(|other| plan::is_inside(other, volume)) {

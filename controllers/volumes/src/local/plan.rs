@@ -25,6 +25,10 @@ pub(super) const DELETED: &str = "Deleted";
 pub(super) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// On a volume: its own UID and its claim's, once both have existed here. A saved copy that is created again has other UIDs.
 pub(super) const BINDING: &str = "fairlead.io/local-volume-binding";
+/// On a volume, with the same value: it was released under the policy `Retain`. Applying a saved copy would change that policy back.
+pub(super) const RETAINED: &str = "fairlead.io/local-volume-retained";
+/// On a volume, with its UID: the operator's word that the data may go.
+pub(super) const ABANDONED: &str = "fairlead.io/local-volume-abandoned";
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 const HOSTNAME: &str = "kubernetes.io/hostname";
@@ -60,6 +64,16 @@ pub(super) fn binding(volume: &PersistentVolume) -> String {
 /// Without this, a missing claim does not show that its owner has let the data go.
 pub(super) fn was_bound(volume: &PersistentVolume) -> bool {
     volume.annotation(BINDING) == Some(&binding(volume))
+}
+
+/// Whether the data may go with the volume's missing claim.
+pub(super) fn was_let_go(volume: &PersistentVolume) -> bool {
+    volume.annotation(ABANDONED) == Some(volume.uid())
+        || was_bound(volume) && volume.annotation(RETAINED) != Some(&binding(volume))
+}
+
+pub(super) fn is_retained(volume: &PersistentVolume) -> bool {
+    volume.status().phase() == "Released" && volume.spec().persistent_volume_reclaim_policy() == "Retain"
 }
 
 /// Whether another volume leads to this one's directory, or into it.

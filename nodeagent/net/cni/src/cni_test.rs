@@ -71,7 +71,11 @@ async fn a_tunnels_port_admits_only_the_nodes() {
     let outside = node.attach("uplink", &["198.18.0.2"]);
     node.serve("node", &[53, 8472]);
     let (mut rules, own) = (PodRules::new("10.1.0.0/16".parse().unwrap(), true, None), IpAddr::from([169, 254, 1, 1]));
-    for (peer, is_admitted) in [(3, false), (2, true), (4, false)] {
+    for (peer, is_admitted) in [(3, false), (2, true), (4, false), (4, false)] {
+        // The last round changes nothing, and must repair this.
+        if peer == 4 {
+            node.shell("nft flush ruleset");
+        }
         rules.admit_senders(&fairlead_nft::text!("udp dport 8472"), [[198, 18, 0, peer].into()].into());
         rules.ensure().await.unwrap();
         let patience = if is_admitted { PATIENCE } else { Duration::from_millis(200) };

@@ -33,7 +33,7 @@ pub struct HostPort {
 #[derive(Debug)]
 pub struct PodRules {
     table: Table,
-    senders: BTreeSet<Ipv4Addr>,
+    senders: Option<BTreeSet<Ipv4Addr>>,
 }
 
 impl PodRules {
@@ -75,22 +75,22 @@ impl PodRules {
                 vec![rule],
             ));
         }
-        PodRules { table, senders: BTreeSet::new() }
+        PodRules { table, senders: None }
     }
 
     /// Drops the packets that match `tunnel` unless they are from one of `nodes`. A tunnel would deliver them with any inner source.
     pub fn admit_senders(&mut self, tunnel: &Text, nodes: BTreeSet<Ipv4Addr>) {
         let set = Name::new("tunnel-peers");
-        self.table.add(Item::set(&set, text!("type ipv4_addr")));
-        let rule = text!(tunnel, " ip saddr != @", set, " drop");
-        self.table.add(Item::base_chain(
-            &Name::new("guard-tunnel"),
-            text!("type filter hook input priority 0"),
-            vec![rule],
-        ));
-        self.senders.difference(&nodes).for_each(|gone| self.table.remove(&Item::element(&set, text!(gone))));
-        nodes.difference(&self.senders).for_each(|new| self.table.add(Item::element(&set, text!(new))));
-        self.senders = nodes;
+        // A table with changes that are not committed yet is not verified, so nothing is added twice.
+        if self.senders.is_none() {
+            self.table.add(Item::set(&set, text!("type ipv4_addr")));
+            let (hook, rule) =
+                (text!("type filter hook input priority 0"), text!(tunnel, " ip saddr != @", set, " drop"));
+            self.table.add(Item::base_chain(&Name::new("guard-tunnel"), hook, vec![rule]));
+        }
+        let old = self.senders.replace(nodes.clone()).unwrap_or_default();
+        old.difference(&nodes).for_each(|gone| self.table.remove(&Item::element(&set, text!(gone))));
+        nodes.difference(&old).for_each(|new| self.table.add(Item::element(&set, text!(new))));
     }
 
     /// Writes the rules unless the kernel has them.
