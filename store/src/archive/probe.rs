@@ -36,9 +36,9 @@ struct Probed {
 fn probe(destination: &Destination, timeline: Option<&str>, file: Option<&str>) -> io::Result<Probed> {
     let Some(timeline) = timeline else { return destination.directories().map(|_| Probed::default()) };
     let Some(published) = Published::fetch_intact(destination, timeline)? else {
-        return Err(io::Error::other(format!(
-            "{destination} lacks the record of {timeline}: it was emptied or unmounted, or the members do not share it"
-        )));
+        let cause = "it was emptied or unmounted, or the members do not share it";
+        let message = format!("{destination} lacks the record of {timeline}: {cause}");
+        return Err(io::Error::new(io::ErrorKind::NotFound, message));
     };
     let hold = retention::hold_reason(destination)?;
     let mut warnings =
@@ -93,8 +93,12 @@ pub(super) async fn run(member: &Member) {
             tracing::error!(target: "archive", error, "this member cannot use the archive's destination");
         }
         let next = Instant::now() + READ_EVERY;
+        let lacks_record = match &result {
+            Ok(probed) => probed.generation.is_none(),
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        };
         member.health.update(|it| {
-            (it.is_probed, it.has_record) = (result.is_ok(), result.as_ref().is_ok_and(|it| it.generation.is_some()));
+            (it.is_probed, it.lacks_record) = (result.is_ok(), lacks_record);
             (it.probe_error, it.probe_warnings, it.probed_check) = (error, result.unwrap_or_default().warnings, check);
             it.reached = reached.or(it.reached);
         });

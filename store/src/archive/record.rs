@@ -326,12 +326,14 @@ mod tests {
 
     /// A voter with the key `-` does not respond.
     fn adopt(record: &mut Record, keys: &str) -> String {
-        use super::super::agreement::{Vote, Wishes};
+        use super::super::agreement::{Silence, Vote, Wishes};
         let vote = |key: &str| Vote {
             wishes: Wishes { recipients: vec![key.to_owned()], ..Wishes::default() },
             ..Vote::default()
         };
-        record.adopt(&Votes(keys.split(' ').map(|key| (key != "-").then(|| vote(key))).collect()));
+        record.adopt(&Votes(
+            keys.split(' ').map(|key| (key != "-").then(|| vote(key)).ok_or(Silence::Unreachable)).collect(),
+        ));
         record.recipients.join(" ")
     }
 

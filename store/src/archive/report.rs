@@ -89,10 +89,10 @@ pub(super) struct Findings {
     pub(super) read_error: Option<String>,
     /// When this member last used the destination without an error.
     pub(super) reached: Option<Instant>,
-    /// Whether its last probe has succeeded, and whether that has found the timeline's record.
+    /// Whether its last probe has succeeded, and whether it has shown that the destination has no record of the timeline.
     pub(super) is_probed: bool,
-    pub(super) has_record: bool,
-    /// Whether it leads, and only another member has that record.
+    pub(super) lacks_record: bool,
+    /// Whether it leads, and only another member may have that record.
     pub(super) is_record_elsewhere: bool,
     pub(super) probe_error: Option<String>,
     pub(super) probe_warnings: Vec<String>,
@@ -170,8 +170,8 @@ impl Health {
         self.read(|it| it.is_probed && it.reached.is_some_and(|at| at.elapsed() < REACHABLE_FOR))
     }
 
-    pub(super) fn has_record(&self) -> bool {
-        self.is_reachable() && self.read(|it| it.has_record)
+    pub(super) fn may_have_record(&self) -> bool {
+        !self.read(|it| it.lacks_record)
     }
 
     pub(super) fn wanted_check(&self) -> u64 {

@@ -210,4 +210,28 @@ mod tests {
             }
         });
     }
+
+    #[test]
+    fn small_records_after_a_postponed_one_are_held_only_once() {
+        let mut split = Split::default();
+        // Stands for the large value that begins the postponed part.
+        split.postponed.count = 1;
+        (0..10_000).for_each(|_| split.push(&[7; 1_000]));
+        let mut postponed = split.postponed;
+        postponed.close();
+        let address = |record: &Record| match record {
+            Record::Read(bytes) => bytes.as_ptr(),
+            Record::Apart { .. } => unreachable!("all records are small"),
+        };
+        let held: Vec<_> = postponed.records.iter().map(address).collect();
+        let (bytes, mut sent) = (postponed.bytes(), Vec::new());
+        let mut send = |piece| {
+            sent.push(piece);
+            ControlFlow::Continue(())
+        };
+        store().1.read(|view| postponed.read(view, &mut send)).unwrap();
+        let copied: usize = sent.iter().filter(|piece| !held.contains(&piece.as_ptr())).map(Bytes::len).sum();
+        assert_eq!(sent.concat().len(), bytes);
+        assert!(copied < PIECE_BYTES, "{copied} of {bytes} bytes were copied");
+    }
 }

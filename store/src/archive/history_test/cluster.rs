@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::apply::stamp::Stamp;
 use crate::apply::{Answer, Applier, BatchId, Command, Proposal, encode_header, offline_applier};
 use crate::archive::Time;
-use crate::archive::agreement::{Vote, Wishes};
+use crate::archive::agreement::{Silence, Vote, Wishes};
 use crate::archive::host::{Host, Status};
 use crate::archive::record::Owner;
 use crate::engine::mem::MemEngine;
@@ -234,11 +234,12 @@ impl Host for Process {
         self.cluster.state().leader.is_some()
     }
 
-    async fn ask_voters(&self) -> Vec<Option<Vote>> {
+    async fn ask_voters(&self) -> Vec<Result<Vote, Silence>> {
         let vote = |it: &Machine| {
             let offset = Some(it.offset.load(Relaxed) - self.machine().offset.load(Relaxed));
-            let has_record = it.health.lock().unwrap().has_record();
-            it.is_up.load(Relaxed).then(|| Vote { wishes: it.wishes.clone(), offset, has_record })
+            let may_have_record = it.health.lock().unwrap().may_have_record();
+            let vote = Vote { wishes: it.wishes.clone(), offset, may_have_record };
+            it.is_up.load(Relaxed).then_some(vote).ok_or(Silence::Unreachable)
         };
         self.cluster.machines.iter().enumerate().filter(|it| it.0 != self.index).map(|it| vote(it.1)).collect()
     }

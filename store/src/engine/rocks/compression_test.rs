@@ -204,6 +204,26 @@ fn suspended_zstd_moves_tables_before_it_merges_any() {
 }
 
 #[test]
+fn history_is_freed_while_the_large_values_are_rewritten() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = open_compressed(directory.path());
+    let mut batch = Batch::default();
+    (0..ROWS).for_each(|row| batch.put(Family::History, row.to_be_bytes().to_vec(), random_value(row)));
+    engine.write(batch).unwrap();
+    engine.flush().unwrap();
+    let mut batch = Batch::default();
+    (0..ROWS).for_each(|row| batch.delete(Family::History, row.to_be_bytes().to_vec()));
+    engine.write(batch).unwrap();
+    assert!(engine.disk_bytes() > RAW_BYTES);
+
+    // A rewrite asks for the mode first, so it lasts as long as this lock is held.
+    let _rewriting = engine.compression.mode.lock().unwrap();
+    engine.compact_soon(Family::Base, &[], LAST_KEY);
+    engine.compact_soon(Family::History, &[], &[0xff]);
+    until(&engine, || engine.disk_bytes() < RAW_BYTES / 5);
+}
+
+#[test]
 fn a_dropped_request_to_adapt_is_repeated() {
     let directory = tempfile::tempdir().unwrap();
     let mut engine = without_thread(open_compressed(directory.path()));

@@ -285,4 +285,13 @@ mod tests {
             }
         }
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lone_command_after_a_burst_does_not_wait_for_the_timers_next_millisecond() {
+        let (queue, begun) = (Queue::new(INFLIGHT_BYTES_MAX), Instant::now());
+        queue.push(&Proposal::Command(Command::Put(pb::PutRequest::default())), &Trace::default()).unwrap();
+        let wait = Duration::from_micros(300);
+        queue.gather(12, begun + wait).await;
+        assert!(begun.elapsed() <= wait, "{:?}", begun.elapsed());
+    }
 }
