@@ -3,6 +3,7 @@
 use std::io;
 
 use fairlead_etcd_client::{Channel, Error, Options};
+use fairlead_store::simulated::set_sync_delay;
 use http::{HeaderValue, Request};
 use tonic::body::Body;
 use tower::ServiceExt as _;
@@ -96,6 +97,27 @@ fn rolling_restart(cluster: &mut Cluster) -> Vec<String> {
 #[test]
 fn rolling_restart_fails_no_request() {
     simulate(|cluster| assert_eq!(rolling_restart(cluster), [""; 0]));
+}
+
+#[test]
+fn handover_with_slow_syncs_fails_no_read_at_the_other_members() {
+    simulate(|cluster| {
+        // A handover takes several syncs in a row, and so longer than a call waits after a crash.
+        set_sync_delay(Duration::from_millis(LEADER_WAIT * 4 / 5));
+        let (network, mut reads) = (cluster.stage.world.network.clone(), JoinSet::new());
+        cluster.stage.take_down(cluster.leader, true);
+        for host in cluster.followers.repeat((CALLS_WAIT / PUT_INTERVAL / 2) as usize) {
+            let caller = Caller { network: network.clone(), from: network.sender(MEMBERS), url: client_url(host) };
+            // `Client` would repeat a refused read.
+            let mut client = pb::kv_client::KvClient::new(Channel::service(caller.map_request(require_leader)));
+            cluster.stage.as_clients(|| reads.spawn_boxed(async move { client.range(key("key")).await.map(drop) }));
+            cluster.stage.steps(PUT_INTERVAL).unwrap();
+        }
+        let results = cluster.stage.until_done(PATIENCE, reads.join_all()).unwrap();
+        let failures = Vec::from_iter(results.into_iter().filter_map(|it| Some(it.err()?.message().to_owned())));
+        assert_eq!(failures, [""; 0]);
+        assert_ne!(cluster.status(cluster.followers[0]).raft_term, cluster.term);
+    });
 }
 
 #[cfg(feature = "planted")]
