@@ -22,8 +22,8 @@ use super::lister::Lister;
 use super::reflector::{Change, Reflector};
 use crate::rest::{Api, Event, Selection};
 
-/// How many differences a reader of [`Informer::every_change`] may be behind before further ones are joined.
-const UNJOINED_MAX: usize = 4096;
+/// How many differences a reader of [`Informer::every_change`] may be behind, besides those of two lists.
+const BEHIND_MAX: usize = 65_536;
 
 /// What an informer keeps, and how.
 #[derive(Debug)]
@@ -101,10 +101,14 @@ struct Mailbox {
 
 #[derive(Default)]
 struct Letters {
-    /// Differences that precede those in `fifo` and are never joined, each with whether it belongs to the first state.
+    /// Whether all of `fifo` moves to `unjoined` after each change.
+    wants_every_change: bool,
+    /// Each with whether it belongs to the first state.
     unjoined: VecDeque<(Delta, bool)>,
-    /// While `unjoined` is shorter, all of `fifo` moves there after each change.
-    unjoined_max: usize,
+    /// The most differences that one change has brought.
+    largest_list: usize,
+    /// Whether the reader has fallen too far behind. Nothing is kept for it then.
+    has_overflowed: bool,
     fifo: DeltaFifo,
     /// The place behind the last object of the first complete state.
     first_state_end: Option<u64>,
@@ -208,22 +212,25 @@ impl Informer {
     /// News for one reader, which begins with every object that is there. With `resync` all are told again that often, for
     /// readers whose work depends on more than the objects; the server is not asked for that.
     pub fn changes(&self, resync: Option<Duration>) -> Changes {
-        self.subscribe(resync, 0)
+        self.subscribe(resync, false)
     }
 
-    /// Like [`Informer::changes`], but differences are joined only while the reader is more than 4,096 behind.
+    /// Like [`Informer::changes`], but no differences are joined.
     ///
     /// Use it to keep something up to date that is computed from a [`Lister`]. A lister can be ahead of the reader, and show a
     /// state that joining would hide: an object that came and went, or a field that changed and changed back.
+    ///
+    /// A reader that falls more than 65,536 changes behind panics in [`Changes::next`]: what it has computed can no longer be
+    /// brought up to date, so it has to start again.
     pub fn every_change(&self) -> Changes {
-        self.subscribe(None, UNJOINED_MAX)
+        self.subscribe(None, true)
     }
 
-    fn subscribe(&self, resync: Option<Duration>, unjoined_max: usize) -> Changes {
+    fn subscribe(&self, resync: Option<Duration>, wants_every_change: bool) -> Changes {
         let mailbox = Arc::<Mailbox>::default();
         let mut readers = lock(&self.shared.readers);
         mailbox.tell(|letters| {
-            letters.unjoined_max = unjoined_max;
+            letters.wants_every_change = wants_every_change;
             for (key, object) in self.shared.read().iter() {
                 letters.fifo.put(key, None, object);
             }
@@ -345,7 +352,7 @@ impl Mailbox {
     fn tell(&self, letter: impl FnOnce(&mut Letters)) {
         let mut letters = lock(&self.letters);
         letter(&mut letters);
-        if letters.unjoined.len() < letters.unjoined_max {
+        if letters.wants_every_change {
             letters.protect_from_joining();
         }
         drop(letters);
@@ -363,10 +370,16 @@ impl Letters {
     }
 
     fn protect_from_joining(&mut self) {
+        let before = self.unjoined.len();
         loop {
             let is_first = !self.has_first_state_left_fifo();
-            let Some(delta) = self.fifo.pop() else { return };
+            let Some(delta) = self.fifo.pop() else { break };
             self.unjoined.push_back((delta, is_first));
+        }
+        self.largest_list = self.largest_list.max(self.unjoined.len() - before);
+        self.has_overflowed |= self.unjoined.len() > BEHIND_MAX + 2 * self.largest_list;
+        if self.has_overflowed {
+            self.unjoined = VecDeque::new();
         }
     }
 
@@ -400,12 +413,17 @@ impl fmt::Debug for Changes {
 impl Changes {
     /// The next difference; `None` when the informer has ended and all is told.
     ///
+    /// # Panics
+    /// If this reader of [`Informer::every_change`] has fallen too far behind.
+    ///
     /// # Cancel safety
     /// Nothing is lost when the future is dropped.
     pub async fn next(&mut self) -> Option<Delta> {
         loop {
             {
                 let mut letters = lock(&self.mailbox.letters);
+                let resource = &self.shared.api.resource().name;
+                assert!(!letters.has_overflowed, "a reader of {resource} fell more than {BEHIND_MAX} changes behind");
                 // To ask for the next is to be done with the last.
                 if letters.is_first_state_taken() {
                     self.synced.send_if_modified(|synced| !std::mem::replace(synced, true));
@@ -522,7 +540,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_change_hides_no_state_until_its_limit_and_joins_beyond() {
+    async fn every_change_hides_no_state_and_fails_beyond_its_limit() {
         const PODS: Resource = Resource::namespaced("", "v1", "pods", "Pod");
         let informer = Informer::new(Server::new([PODS]).client(1).api(&PODS), InformerOptions::default());
         let pod = |name: &str, version: usize| {
@@ -542,11 +560,19 @@ mod tests {
         assert!(*every.synced().borrow());
         assert!(matches!(waiting(&mut every)[..], [Delta::Deleted { is_final: true, .. }]));
 
-        let last = 2 * UNJOINED_MAX;
-        (2..=last).for_each(|version| informer.shared.apply(Change::Event(Event::Modified(pod("a", version)))));
-        let told: Vec<usize> =
-            waiting(&mut every).iter().map(|delta| delta.object().resource_version().parse().unwrap()).collect();
-        assert_eq!(told, (2..UNJOINED_MAX + 2).chain([last]).collect::<Vec<_>>());
+        let modify =
+            |times| (0..times).for_each(|_| informer.shared.apply(Change::Event(Event::Modified(pod("a", 4)))));
+        modify(BEHIND_MAX - 2);
+        informer.shared.apply(Change::Event(Event::Added(pod("brief", 5))));
+        informer.shared.apply(Change::Event(Event::Deleted(pod("brief", 6))));
+        let told = waiting(&mut every);
+        assert!(
+            matches!(&told[BEHIND_MAX - 2..], [Delta::Added(_), Delta::Deleted { last, .. }] if last.name() == "brief")
+        );
+
+        modify(BEHIND_MAX + 3);
+        assert!(std::panic::AssertUnwindSafe(every.next()).catch_unwind().await.is_err());
+        assert_eq!(waiting(&mut joined).len(), 1);
     }
 
     #[tokio::test]

@@ -18,6 +18,20 @@ pub async fn claim<O: ResourceKind, K: ResourceKind>(
     lister: &Lister<K>,
     matches: impl Fn(&K) -> bool,
 ) -> Result<Vec<Cached<K>>, Error> {
+    claim_with(writer, owner, lister, matches, |orphan| orphan).await
+}
+
+/// Like [`claim`], but the write that adopts an orphan also makes the change of `prepare`.
+///
+/// # Errors
+/// As [`claim`].
+pub async fn claim_with<O: ResourceKind, K: ResourceKind>(
+    writer: &Writer,
+    owner: &O,
+    lister: &Lister<K>,
+    matches: impl Fn(&K) -> bool,
+    prepare: fn(K) -> K,
+) -> Result<Vec<Cached<K>>, Error> {
     // Orphans first: one that is adopted between the two reads is then seen twice, which fails its patch, and not missed.
     let mut orphans = lister.orphans(owner.namespace());
     let (mut owned, strays): (Vec<_>, Vec<_>) = lister.controlled_by(owner).into_iter().partition(|each| matches(each));
@@ -47,7 +61,7 @@ pub async fn claim<O: ResourceKind, K: ResourceKind>(
         return Err(Error::Other(format!("cannot adopt: {} {} was deleted", O::KIND, owner.name())));
     }
     for orphan in orphans {
-        let mut adopted = orphan.to_mut();
+        let mut adopted = prepare(orphan.to_mut());
         adopted.meta_mut().owner_references_mut().retain(|reference| reference.uid() != owner.uid());
         adopted.meta_mut().owner_references_mut().push(owner.controller_reference());
         match writer.patch(&*orphan, &adopted).await {

@@ -16,7 +16,7 @@ mod merge_patch;
 mod run;
 mod writer;
 
-pub use claim::claim;
+pub use claim::{claim, claim_with};
 pub use context::{Context, QueueMetrics};
 pub use error::Error;
 pub use run::{Controller, Next, Reconciler};

@@ -82,6 +82,22 @@ async fn each_pod_is_counted_once_though_it_is_deleted_at_once_and_the_controlle
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_adopted_pod_that_has_finished_is_counted_though_the_controller_crashes() {
+    let outcome = crash_after_every_write(async |cluster| {
+        let selector = "manualSelector: true, selector: {matchLabels: {a: b}}";
+        let spec = "spec: {restartPolicy: Never, containers: [{name: c, image: i}]}";
+        let orphan = cluster.create(parse::<Pod>(&format!("{{metadata: {{name: p, labels: {{a: b}}}}, {spec}}}")));
+        exit(cluster, &orphan, 0);
+        let template = format!("template: {{metadata: {{labels: {{a: b}}}}, {spec}}}");
+        cluster.create(parse::<Job>(&format!("{{metadata: {{name: j}}, spec: {{{selector}, {template}}}}}")));
+        let _running = cluster.start(|context| super::run(context, Arc::default()));
+        cluster.advance(16).await;
+        (cluster.get::<Job>("j").status().succeeded(), cluster.list::<Pod>().len())
+    });
+    assert_eq!(outcome.await, (1, 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn failures_back_off_exponentially_up_to_the_limit() {
     let cluster = &Cluster::new();
     let _running = start(cluster, "backoffLimit: 2").await;

@@ -11,13 +11,13 @@ mod policy;
 mod scale;
 mod verdict;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fairlead_client::cache::Key;
 use fairlead_client::clock::Clock;
-use fairlead_client::controller::{Context, Error, Next, Reconciler, Writer, claim};
+use fairlead_client::controller::{Context, Error, Next, Reconciler, Writer, claim_with};
 use fairlead_client::events::{Recorder, Severity};
 use fairlead_client::typed::{Cached, Delta, Lister};
 use fairlead_client::workqueue::Queue;
@@ -100,17 +100,7 @@ impl Jobs {
 
     /// The Job's pods. Adopted ones get the finalizer, so that they count even if they have finished already.
     async fn claim(&self, job: &Job, writer: &Writer) -> Result<Vec<Cached<Pod>>, Error> {
-        let orphans = self.pods.orphans(job.namespace());
-        let orphans: HashSet<&str> = orphans.iter().filter(|pod| selects(job, pod)).map(|pod| pod.uid()).collect();
-        // `claim` reads the cache again. A newer orphan would get no finalizer, so it waits for the reconcile that it causes.
-        let matches = |pod: &Pod| selects(job, pod) && (pod.controller().is_some() || orphans.contains(pod.uid()));
-        let mut owned = claim(writer, job, &self.pods, matches).await?;
-        for pod in &mut owned {
-            if orphans.contains(pod.uid()) && !pod.is_terminating() {
-                *pod = writer.patch(&**pod, &pods::with_finalizer(pod.to_mut())).await?.into();
-            }
-        }
-        Ok(owned)
+        claim_with(writer, job, &self.pods, |pod| selects(job, pod), pods::with_finalizer).await
     }
 }
 
