@@ -12,17 +12,18 @@ mod reader;
 mod recent;
 #[cfg(test)]
 mod shared_watch_test;
+mod signals;
 
 use std::cmp::Reverse;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::backend::{Backend, Update};
 use super::restore::Restore;
 use super::{Error, Revision, Scope};
 use reader::Reader;
+use signals::{Listener, Signals};
 
 /// Readers of one resource. A subscription that needs another waits until two have merged.
 const READERS_MAX: usize = 4;
@@ -34,8 +35,7 @@ pub(crate) struct SharedWatch {
     /// The whole resource. If it is not known, only watchers of the same scope share.
     everything: Option<Scope>,
     readers: Mutex<Vec<Weak<Reader>>>,
-    /// Signals any change of a reader, and its end.
-    changes: watch::Sender<()>,
+    signals: Arc<Signals>,
 }
 
 /// What a watcher wants.
@@ -50,13 +50,13 @@ pub(crate) struct Interest {
 
 impl SharedWatch {
     pub(crate) fn new(backend: Arc<dyn Backend>, everything: Option<Scope>) -> Arc<SharedWatch> {
-        Arc::new(SharedWatch { backend, everything, readers: Mutex::default(), changes: watch::Sender::default() })
+        Arc::new(SharedWatch { backend, everything, readers: Mutex::default(), signals: Arc::default() })
     }
 
     /// The changes after `position`.
     pub(crate) fn subscribe(self: &Arc<Self>, interest: Interest, position: Revision) -> Subscription {
-        let changes = self.changes.subscribe();
-        Subscription { shared: Arc::clone(self), interest, position, reader: None, changes, asked: None }
+        let listener = self.signals.listen(&interest.scope);
+        Subscription { shared: Arc::clone(self), interest, position, reader: None, listener, asked: None }
     }
 
     /// The reader for a subscription that has had `current`; `None` if it has to wait for one.
@@ -79,8 +79,8 @@ impl SharedWatch {
         if chosen.is_some() || is_full {
             return chosen;
         }
-        let (backend, changes) = (Arc::clone(&self.backend), self.changes.clone());
-        let reader = Arc::new(Reader::spawn(backend, scope.clone(), interest.restore, position, changes));
+        let (backend, signals) = (Arc::clone(&self.backend), Arc::clone(&self.signals));
+        let reader = Arc::new(Reader::spawn(backend, scope.clone(), interest.restore, position, signals));
         all.push(Arc::downgrade(&reader));
         Some(reader)
     }
@@ -93,7 +93,7 @@ pub(crate) struct Subscription {
     /// Everything up to this revision has been delivered.
     position: Revision,
     reader: Option<Arc<Reader>>,
-    changes: watch::Receiver<()>,
+    listener: Listener,
     /// When progress was asked for, until it is delivered.
     asked: Option<Instant>,
 }
@@ -108,11 +108,10 @@ impl Subscription {
     /// Nothing is lost.
     pub(crate) async fn next(&mut self) -> Result<Update, Error> {
         loop {
-            self.changes.mark_unchanged();
             if let Some(update) = self.take()? {
                 return Ok(update);
             }
-            self.changes.changed().await.expect("the shared watch holds the sender");
+            self.listener.signalled().await;
         }
     }
 

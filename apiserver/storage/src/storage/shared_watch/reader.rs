@@ -4,11 +4,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::recent::Recent;
+use super::signals::Signals;
 use crate::recover;
 use crate::storage::backend::{Backend, BackendWatch, Update};
 use crate::storage::restore::Restore;
@@ -38,20 +39,20 @@ struct Task {
     /// Whether a check has passed.
     has_caught_up: AtomicBool,
     progress_wanted: Notify,
-    changes: watch::Sender<()>,
+    signals: Arc<Signals>,
 }
 
 impl Reader {
-    /// Reads the changes after `start`, and signals each on `changes`.
+    /// Reads the changes after `start`, and signals each, and its own end.
     pub(super) fn spawn(
         backend: Arc<dyn Backend>,
         scope: Scope,
         restore: Restore,
         start: Revision,
-        changes: watch::Sender<()>,
+        signals: Arc<Signals>,
     ) -> Reader {
         let (recent, (stream, has_caught_up, progress_wanted)) = (Mutex::new(Recent::after(start)), Default::default());
-        let task = Task { backend, scope, restore, start, recent, stream, has_caught_up, progress_wanted, changes };
+        let task = Task { backend, scope, restore, start, recent, stream, has_caught_up, progress_wanted, signals };
         let task = Arc::new(task);
         Reader { _running: AbortOnDropHandle::new(fairlead_task::spawn(Arc::clone(&task).run())), task }
     }
@@ -85,7 +86,7 @@ impl Reader {
 impl Drop for Reader {
     fn drop(&mut self) {
         // A subscription may wait for its place.
-        self.task.changes.send_replace(());
+        self.task.signals.wake_all();
     }
 }
 
@@ -106,7 +107,7 @@ impl Task {
             () = self.check_regularly() => Some(Error::Ended),
         };
         self.recent().end = Some(end.unwrap_or_else(|| Error::unavailable("reading the store's watch panicked")));
-        self.changes.send_replace(());
+        self.signals.wake_all();
     }
 
     fn open(&self) -> Box<dyn BackendWatch> {
@@ -146,10 +147,19 @@ impl Task {
             () = wanted => None,
         };
         match update {
-            Some(Update::Changes(changes)) => self.recent().push(changes),
+            Some(Update::Changes(changes)) => {
+                let mut recent = self.recent();
+                // They read only once this lock is free.
+                self.signals.wake(changes.iter().map(|change| change.key.as_str()));
+                recent.push(changes);
+                if recent.take_turnover() {
+                    self.signals.wake_all();
+                }
+            }
             Some(Update::Progress(revision)) if self.stream.is_progress_trusted() => {
                 self.stream.got_progress();
                 self.recent().progressed(revision);
+                self.signals.wake_all();
             }
             None if self.stream.is_progress_trusted() => {
                 *not_before = Instant::now() + PROGRESS_INTERVAL_MIN;
@@ -157,7 +167,6 @@ impl Task {
             }
             _ => return Ok(()),
         }
-        self.changes.send_replace(());
         // The subscriptions take these changes before the next push them out.
         tokio::task::yield_now().await;
         Ok(())
@@ -168,7 +177,7 @@ impl Task {
         sleep(FIRST_CHECK).await;
         while self.catches_up().await {
             self.has_caught_up.store(true, Ordering::Release);
-            self.changes.send_replace(());
+            self.signals.wake_all();
             sleep(CHECK_INTERVAL).await;
         }
     }

@@ -19,6 +19,8 @@ pub(super) struct Recent {
     pub(super) position: Revision,
     changes: VecDeque<RawChange>,
     bytes: usize,
+    /// Bytes that have come since [`Recent::take_turnover`] was last true.
+    turnover: usize,
     /// The store's latest progress, with the time of its arrival.
     pub(super) progress: Option<(Instant, Revision)>,
     /// Why nothing follows.
@@ -27,7 +29,15 @@ pub(super) struct Recent {
 
 impl Recent {
     pub(super) fn after(start: Revision) -> Recent {
-        Recent { low: start, position: start, changes: VecDeque::new(), bytes: 0, progress: None, end: None }
+        Recent {
+            low: start,
+            position: start,
+            changes: VecDeque::new(),
+            bytes: 0,
+            turnover: 0,
+            progress: None,
+            end: None,
+        }
     }
 
     /// Whether all changes after `position` are here, or will come.
@@ -41,9 +51,20 @@ impl Recent {
         {
             (self.low, self.bytes) = (oldest.revision, self.bytes - oldest.bytes());
         }
-        self.bytes += changes.iter().map(RawChange::bytes).sum::<usize>();
+        let bytes: usize = changes.iter().map(RawChange::bytes).sum();
+        self.bytes += bytes;
+        self.turnover += bytes;
         self.position = changes.last().map_or(self.position, |last| last.revision);
         self.changes.extend(changes);
+    }
+
+    /// Whether subscriptions of quiet scopes have to move on now, before their position is pushed out.
+    pub(super) fn take_turnover(&mut self) -> bool {
+        let is_due = self.turnover >= BYTES_MAX / 8;
+        if is_due {
+            self.turnover = 0;
+        }
+        is_due
     }
 
     pub(super) fn progressed(&mut self, revision: Revision) {

@@ -1,5 +1,6 @@
 //! How many watches of the store the watchers of an uncached resource need, in paused time.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -143,4 +144,34 @@ async fn bookmark_has_the_revision_of_the_store_but_none_of_the_future() {
     let (bookmark, none, revision) = tokio::join!(watch.next(), timeout(130 * SECOND, ahead.next()), writing);
     assert_eq!(bookmark.unwrap(), Event::Bookmark { revision, initial_events_end: false });
     assert!(none.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watcher_of_a_quiet_namespace_is_seldom_woken_and_never_falls_behind() {
+    const CHANGES: usize = 600;
+    let setting = Setting::new(Memory::default());
+    let now = setting.store.revision().await.unwrap();
+    let mut quiet = setting.watch(setting.things.namespace("quiet").unwrap(), now).await;
+    let polls = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&polls);
+    let first = fairlead_task::spawn(async move {
+        let mut next = std::pin::pin!(quiet.next());
+        let polled = std::future::poll_fn(|cx| {
+            counted.fetch_add(1, Ordering::Relaxed);
+            next.as_mut().poll(cx)
+        });
+        polled.await.unwrap().revision()
+    });
+    sleep(5 * SECOND).await;
+    // Several times what a reader keeps.
+    for name in (0..CHANGES).map(|n| n.to_string()) {
+        let write = Write::Put { value: vec![b' '; 20_000].into(), ttl: None };
+        setting.store.swap(&setting.things.object(Some("busy"), &name).unwrap(), None, write).await.unwrap();
+        sleep(Duration::from_millis(1)).await;
+    }
+    assert!(polls.load(Ordering::Relaxed) < CHANGES / 10, "{polls:?}");
+    let created = setting.create(&setting.things, "quiet", "a").await;
+    let began = Instant::now();
+    assert_eq!(first.await.unwrap(), created);
+    assert_eq!((began.elapsed(), setting.store.watches()), (Duration::ZERO, 1));
 }
