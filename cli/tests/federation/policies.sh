@@ -50,12 +50,22 @@ expect created selecting 'matchLabels: {a.io/B: ""}, matchExpressions: [{key: a.
 # Drift is repaired, except in replicas that are left to the member.
 member 1 scale statefulset db --replicas=2
 member 1 scale deployment web --replicas=1
+member 1 delete job once
 member 2 delete configmap web
 await '^hallo$' member 2 get configmap web -o 'jsonpath={.data.GREETING}'
 await ' (4/4|5/5) ' member 1 get deployment web
 kubectl set image statefulset/db db=db:2
 kubectl rollout status statefulset/db --timeout=120s
 expect ' 2/2 .*db:2' member 1 get statefulset db -o wide
+
+# A finished Job runs no second time, but a new one of its name runs, also where the earlier one was kept.
+expect NotFound member 1 get job once
+earlier=$(member 2 get job once -o 'jsonpath={.metadata.uid}')
+kubectl delete job once --cascade=orphan
+kubectl apply -f "$here/kinds.yaml"
+kubectl wait --for=condition=Complete job/once --timeout=120s
+expect Complete member 1 get job once
+[ "$(member 2 get job once -o 'jsonpath={.metadata.uid}')" != "$earlier" ] || fail 'the kept Job has passed for the new one'
 
 may() { kubectl auth can-i --as system:serviceaccount:fairlead-member-member-1:agent "$@"; }
 expect yes may list works -n fairlead-member-member-1

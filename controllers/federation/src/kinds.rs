@@ -325,6 +325,8 @@ pub(crate) struct WorkStatus {
     pub(crate) ready_replicas: i64,
     /// The object's status as JSON.
     pub(crate) status: String,
+    /// The UID of the hub's Job, once its copy has finished in this member.
+    pub(crate) finished_source: String,
 }
 
 /// CPU in millicores, memory in bytes, and pods.

@@ -10,6 +10,7 @@ use fairlead_api::object::Object;
 use fairlead_client::rest::{self, DeleteOptions, Error, Propagation};
 use fairlead_federation_api::{ObjectId, short_hash};
 use fairlead_typed::apps_v1::StatefulSet;
+use fairlead_typed::batch_v1::Job;
 use fairlead_typed::core_v1::PersistentVolumeClaim;
 use fairlead_typed::policy_v1::PodDisruptionBudget;
 use fairlead_typed::rbac_v1::{ClusterRole, Role};
@@ -17,7 +18,7 @@ use fairlead_typed::{IntOrString, Kind as _, metadata};
 
 use super::{Agent, Confirmed, fence};
 use crate::kinds::{Order, SOURCE_UID, WORK_LABEL, WorkSpec, WorkStatus, as_kind, edit_as, is_kind};
-use crate::plan::{manifest, ordinals, readiness};
+use crate::plan::{manifest, ordinals, readiness, sum};
 use crate::{MANAGER, found, lock, planted};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -158,6 +159,11 @@ impl Agent {
 
     async fn apply(&self, name: &str, order: &Arc<Confirmed>, api: &rest::Api) -> Result<WorkStatus, Error> {
         let (spec, live) = (&order.spec, found(api.get(&order.spec.object.name).await)?);
+        if live.as_ref().is_none_or(|live| live.deletion_timestamp().is_some())
+            && let Some(status) = self.finished(name, order)
+        {
+            return Ok(status);
+        }
         if let Some(live) = &live {
             // `kubectl replace` drops the label, which is drift too, but such an object cannot be told from the member's own.
             if !is_ours(live, name) && !spec.adopt {
@@ -168,6 +174,9 @@ impl Agent {
             if live.deletion_timestamp().is_some() {
                 self.to_apply.add_after(name.into(), POLL_INTERVAL);
                 return Ok(WorkStatus::default());
+            }
+            if let Some(job) = as_kind::<Job>(live).filter(|job| is_ours(job, name) && !has_source(job, spec)) {
+                return self.replace_earlier_job(name, api, job).await;
             }
         }
         let Some(mut object) = wanted(name, spec, api, live.as_ref()) else {
@@ -197,6 +206,25 @@ impl Agent {
             Some(message) => Ok(failure("RoleNotChecked", message)),
             None => self.follow_up(name, spec, &live).await,
         }
+    }
+
+    /// The last status of a Job that has finished here. Its deletion is no drift: creating it again would run it again.
+    fn finished(&self, name: &str, order: &Confirmed) -> Option<WorkStatus> {
+        let known = lock(&self.outcomes).get(name).map(|(_, status)| status.clone());
+        let last = known.unwrap_or_else(|| lock(&order.reported).clone());
+        let is_finished = !last.finished_source.is_empty() && last.finished_source == order.spec.source_uid;
+        is_finished.then(|| WorkStatus { reason: String::new(), message: String::new(), ..last })
+    }
+
+    /// The member has kept `job`, and the hub now has a new one of its name, which must not pass for done.
+    async fn replace_earlier_job(&self, name: &str, api: &rest::Api, job: &Job) -> Result<WorkStatus, Error> {
+        if !sum::has_finished(job) {
+            return Ok(failure("EarlierJobRuns", "an earlier Job of this name has not finished in the member"));
+        }
+        let options = DeleteOptions { propagation: Some(Propagation::Background), ..DeleteOptions::of(job) };
+        found(api.delete(job.name(), &options).await)?;
+        self.to_apply.add_after(name.into(), POLL_INTERVAL);
+        Ok(WorkStatus::default())
     }
 
     /// Returns the member's object, or the status that says why it is not as wanted.

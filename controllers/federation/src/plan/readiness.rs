@@ -7,7 +7,7 @@ use fairlead_typed::batch_v1::{CronJobStatus, Job};
 use fairlead_typed::core_v1::{Pod, ReplicationController};
 
 use super::manifest;
-use crate::kinds::{WorkStatus, as_kind};
+use crate::kinds::{SOURCE_UID, WorkStatus, as_kind};
 
 /// A larger status is not sent to the hub.
 const STATUS_BYTES_MAX: usize = 64 << 10;
@@ -69,12 +69,17 @@ pub(crate) fn assess(object: &Object, replicas_path: &str) -> WorkStatus {
     let replicas = manifest::replicas(object, replicas_path).unwrap_or(0);
     let workload = of_workload(object, replicas);
     let observed = count("observedGeneration").map_or(workload.is_none(), |seen| seen >= object.generation());
+    let finished = as_kind::<Job>(object).filter(|job| super::sum::has_finished(job));
     WorkStatus {
         observed,
         ready: observed && workload.unwrap_or_else(|| of_other(object, replicas, count("readyReplicas"))),
         replicas,
         ready_replicas: count("readyReplicas").unwrap_or(0),
         status: status.map(manifest::to_json).filter(|json| json.len() <= STATUS_BYTES_MAX).unwrap_or_default(),
+        finished_source: finished
+            .and_then(|job| job.metadata().annotations().get(SOURCE_UID))
+            .unwrap_or_default()
+            .into(),
         ..WorkStatus::default()
     }
 }

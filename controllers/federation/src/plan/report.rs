@@ -12,8 +12,16 @@ use crate::kinds::{Order, WorkSpec, WorkStatus, is_kind};
 use crate::policy::Mode;
 
 /// The reasons that a member can give. Any other is shown as the first.
-pub(crate) const MEMBER_REASONS: [&str; 7] =
-    ["Rejected", "KindMissing", "NotAdopted", "OwnsClaims", "WaitingForFence", "NamespaceReused", "RoleNotChecked"];
+pub(crate) const MEMBER_REASONS: [&str; 8] = [
+    "Rejected",
+    "KindMissing",
+    "NotAdopted",
+    "OwnsClaims",
+    "WaitingForFence",
+    "NamespaceReused",
+    "RoleNotChecked",
+    "EarlierJobRuns",
+];
 /// The reasons of the hub's own problems.
 pub(crate) const HUB_REASONS: [&str; 11] = [
     "PolicyConflict",
