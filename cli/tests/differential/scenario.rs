@@ -53,6 +53,7 @@ impl Scenario {
         scenario.steps.push(setup);
         match seed % 6 {
             0 => workloads::deployment(&mut scenario),
+            1 if seed % 12 == 7 => workloads::canary(&mut scenario),
             1 => workloads::stateful_set(&mut scenario),
             2 => workloads::daemon_set(&mut scenario),
             3 => workloads::job(&mut scenario),

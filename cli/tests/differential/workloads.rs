@@ -113,6 +113,28 @@ pub(super) fn stateful_set(scenario: &mut Scenario) {
     });
 }
 
+/// A canary behind a partition, which is scaled while its rollout waits there. A pod below the partition keeps its version.
+pub(super) fn canary(scenario: &mut Scenario) {
+    let partition = 1 + scenario.below(2);
+    let spec = json!({
+        "replicas": partition + 1 + scenario.below(2),
+        "serviceName": NAME,
+        "selector": {"matchLabels": {"app": NAME}},
+        "template": scenario.template(&json!("a")),
+        "updateStrategy": {"rollingUpdate": {"partition": partition}},
+    });
+    scenario.step(Action::Create("StatefulSet", NAME.to_owned(), json!({"spec": spec})));
+    let image = new_image(scenario, &json!(["b"]));
+    scenario.step(patch("StatefulSet", &image));
+    for _ in 0..2 {
+        // Upstream gives all pods the new version after a scale to zero.
+        let replicas = 1 + scenario.below(4);
+        scenario.step(patch("StatefulSet", &json!({"replicas": replicas})));
+        let pod = scenario.below(10);
+        scenario.step(Action::DeletePod(pod));
+    }
+}
+
 pub(super) fn daemon_set(scenario: &mut Scenario) {
     let strategy = scenario.pick(&json!([
         {},

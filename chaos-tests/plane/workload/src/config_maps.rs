@@ -88,7 +88,12 @@ impl Actor for Writer {
                 api.update(&on_a_side(me, stale.unwrap_or(map))).await.map(drop)
             }
             2 => api.patch(&name, &Patch::Merge(fresh.into_object().fields)).await.map(drop),
-            3 => api.delete(&name, &DeleteOptions::of(&map)).await,
+            3 => {
+                // A server that ignores preconditions shows only in a delete that must fail.
+                let stale = lock(&self.stale).take();
+                let map = stale.unwrap_or(map);
+                api.delete(map.name(), &DeleteOptions::of(&map)).await
+            }
             4 => {
                 me.delete(&map, Propagation::Background).await?;
                 me.ensure(&fresh).await
