@@ -33,6 +33,7 @@ mod kind;
 mod placement;
 pub mod pod;
 mod time;
+pub mod well_known;
 
 pub use collections::{Entries, EntriesMut, Iter, List, ListMut};
 pub use element::{Bytes, Element, IntOrString, MicroTime, Struct};

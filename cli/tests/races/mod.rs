@@ -2,12 +2,12 @@
 //!
 //! What both the old and the new configuration allow never fails, what both deny never succeeds, and the new one then holds.
 //! Random faults do not find these races. `FAIRLEAD_BIN` names another binary to test.
-//! The keys of ServiceAccount tokens are read only at the start, so no test changes them.
 
 mod admission;
 mod aggregation;
 mod crds;
 mod files;
+mod migration;
 mod server;
 
 use std::cell::Cell;

@@ -12,7 +12,7 @@ use fairlead_apiserver_base::remote::mock::{Ca, Leaf};
 use fairlead_chaos_tests::cluster::process::{Cluster, Config, Port};
 use fairlead_client::etcd::{Client, Options, kv};
 use http::Request;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
@@ -105,6 +105,28 @@ impl Apiserver {
             until(path, is_served).await.with_context(|| fs::read_to_string(files.path("log")).unwrap_or_default())?;
         }
         Ok(server)
+    }
+
+    /// Runs one controller, as the administrator and without an election.
+    pub(super) fn start_controller(&self, files: &Files, name: &str) -> Result<Child> {
+        let cluster = json!({"server": format!("https://{}", self.port.address()), "certificate-authority-data": files.ca_bundle()});
+        let kubeconfig = json!({
+            "current-context": "it",
+            "contexts": [{"name": "it", "context": {"cluster": "it", "user": "it"}}],
+            "clusters": [{"name": "it", "cluster": cluster}],
+            "users": [{"name": "it", "user": {"token": ADMIN}}],
+        });
+        files.write("kubeconfig", &kubeconfig.to_string())?;
+        let mut command = Command::new(std::env::var_os("FAIRLEAD_BIN").unwrap_or_else(|| crate::PROGRAM.into()));
+        command.args([
+            "controllers",
+            "--kubeconfig=kubeconfig",
+            "--leader-elect=false",
+            "--secure-port=0",
+            "--controllers",
+            name,
+        ]);
+        Ok(command.current_dir(&files.directory).kill_on_drop(true).stdin(Stdio::null()).spawn()?)
     }
 
     /// Sends a request such as `GET /version`. A patch is a merge patch.

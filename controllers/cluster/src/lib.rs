@@ -1,4 +1,4 @@
-//! Controllers for nodes, endpoints, ServiceCIDRs, volumes, ResourceClaims, certificates and bootstrap tokens.
+//! Controllers for nodes, endpoints, ServiceCIDRs, volumes, ResourceClaims, certificates, bootstrap tokens and storage migrations.
 //!
 //! They follow those of kube-controller-manager 1.36. [`CONTROLLERS`] lists them, and [`Settings`] holds their flags.
 
@@ -16,6 +16,7 @@ mod node;
 mod resource_claim;
 mod service_cidr;
 mod settings;
+mod storage_migration;
 mod support;
 mod volume;
 
@@ -23,6 +24,8 @@ mod volume;
 mod finalizer_test;
 #[cfg(test)]
 mod settings_test;
+#[cfg(test)]
+mod storage_migration_test;
 
 #[cfg(fuzzing)]
 pub use certificates::fuzz_request;
@@ -58,5 +61,6 @@ pub const CONTROLLERS: &[(&str, Start)] = &[
     ("certificatesigningrequest-cleaner-controller", start!(certificates::cleaner::run)),
     ("bootstrap-signer-controller", start!(bootstrap::signer::run)),
     ("token-cleaner-controller", start!(bootstrap::cleaner::run)),
+    ("storage-version-migrator-controller", start!(storage_migration::run)),
     ("ignored-settings-controller", start!(ignored::run)),
 ];

@@ -62,7 +62,7 @@ impl ManagerFlags {
         let names = "namespace garbage-collector serviceaccount serviceaccount-token root-ca-certificate-publisher \
             clusterrole-aggregation validatingadmissionpolicy-status persistentvolume-protection persistentvolumeclaim-protection \
             volumeattributesclass-protection service-cidr resourcequota ttl-after-finished bootstrap-signer token-cleaner \
-            certificatesigningrequest-signing certificatesigningrequest-cleaner";
+            certificatesigningrequest-signing certificatesigningrequest-cleaner storage-version-migrator";
         self.set("controllers", &Vec::from_iter(names.split(' ').map(|name| format!("{name}-controller"))).join(","))
     }
 
