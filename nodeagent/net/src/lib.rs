@@ -27,6 +27,7 @@ use std::path::PathBuf;
 
 pub use fairlead_cni::{Attachment, Error, PluginList, netlink};
 pub use fairlead_nft::addresses;
+use fairlead_nft::{Text, text};
 use fairlead_overlay::Encapsulation;
 use ipnet::{IpNet, Ipv4Net};
 
@@ -40,7 +41,7 @@ pub use status::{PeerStatus, Status};
 pub const DNS_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 20, 10);
 
 /// How pod traffic reaches other nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Backend {
     /// In a VXLAN tunnel.
     Vxlan,
@@ -66,6 +67,23 @@ impl Backend {
 
     fn name(self) -> &'static str {
         Backend::NAMED.into_iter().find(|(_, backend)| *backend == self).map_or("", |(name, _)| name)
+    }
+
+    /// Matches the packets of the tunnel, if that would accept them from any sender.
+    fn tunnel(self) -> Option<Text> {
+        match self {
+            Backend::Vxlan => Some(text!("udp dport ", fairlead_overlay::VXLAN_PORT)),
+            Backend::Ipip => Some(text!("meta l4proto 4")),
+            Backend::HostGateway | Backend::Bgp | Backend::None => None,
+        }
+    }
+
+    /// Matches the packets that only nodes may send.
+    fn reserved(self, cluster: Ipv4Net) -> Option<Text> {
+        match self {
+            Backend::Bgp => Some(text!("ip daddr != ", cluster, " tcp dport ", routing::BGP_PORT)),
+            _ => self.tunnel(),
+        }
     }
 
     fn encapsulation(self) -> Encapsulation {

@@ -8,7 +8,7 @@ use fairlead_client::controller::Context;
 use fairlead_client::rest::Client;
 use fairlead_cni::netlink::{Netlink, sysctl};
 use fairlead_cni::{Attachment, BRIDGE_PREFIX, Error, PodRules, ROUTED_PREFIX, Result, Sandbox};
-use fairlead_nft::{Interface, Table, delete_table, text};
+use fairlead_nft::{Interface, Table, delete_table};
 use fairlead_policy_rules::Enforcer;
 use fairlead_proxy::Proxy;
 use fairlead_typed::discovery_v1::EndpointSlice;
@@ -22,7 +22,7 @@ use crate::gate::{Enforcement, Gate, for_policy};
 use crate::health::Health;
 use crate::problems::{CHECK_INTERVAL, Problems};
 use crate::reachability::{self, Reachability};
-use crate::routing::{BGP_PORT, Routing};
+use crate::routing::Routing;
 use crate::{Backend, Claim, Options, Settings, Status, checks};
 
 /// For a node whose address is on no interface yet.
@@ -248,13 +248,7 @@ impl Network {
     /// The parts that need nftables. They start once it works.
     async fn run_nftables(&self, context: &Context, problems: &Problems<'_>, sandboxes: impl Fn() -> Vec<Sandbox>) {
         let cluster = self.settings.cluster_cidr;
-        let reserved = match self.settings.backend {
-            Backend::Vxlan => Some(text!("udp dport ", fairlead_overlay::VXLAN_PORT)),
-            Backend::Ipip => Some(text!("meta l4proto 4")),
-            Backend::Bgp => Some(text!("ip daddr != ", cluster, " tcp dport ", BGP_PORT)),
-            Backend::HostGateway | Backend::None => None,
-        };
-        let tunnel = reserved.clone().filter(|_| matches!(self.settings.backend, Backend::Vxlan | Backend::Ipip));
+        let (reserved, tunnel) = (self.settings.backend.reserved(cluster), self.settings.backend.tunnel());
         let (mut rules, mut gateways) =
             (PodRules::new(cluster, self.settings.masquerade, reserved), self.gateways.subscribe());
         // An earlier process's routes hold until the Nodes are known.
@@ -274,7 +268,11 @@ impl Network {
                     rules.admit_senders(tunnel, nodes);
                 }
                 problems.set("nftables", rules.ensure().await.err());
-                drop(tokio::time::timeout(CHECK_INTERVAL, gateways.changed()).await);
+                tokio::select! {
+                    _ = gateways.changed() => {}
+                    () = rules.deleted() => {}
+                    () = tokio::time::sleep(CHECK_INTERVAL) => {}
+                }
             }
         };
         let (proxy, announce) =
@@ -311,7 +309,7 @@ impl Network {
     async fn run_policy(&self, context: &Context, problems: &Problems<'_>, sandboxes: impl Fn() -> Vec<Sandbox>) {
         if !self.settings.policy {
             // To the guard, a missing table is a flush, and an empty one the end of all policies.
-            while fairlead_nft::exists(fairlead_policy_rules::GUARD_TABLE) {
+            while fairlead_nft::exists(fairlead_policy_rules::GUARD_TABLE).unwrap_or(true) {
                 problems.set("policy", Table::new(fairlead_policy_rules::TABLE).commit().await.err());
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
@@ -320,7 +318,7 @@ impl Network {
         while let Some(Err(error)) = (self.attachment == Attachment::Bridge).then(filter_bridges) {
             self.gate.enforcement.send_replace(Enforcement::Impossible(context.informer(), error));
             // The gate admits only pods without a policy, and the guard must let those be.
-            if !fairlead_nft::exists(fairlead_policy_rules::TABLE) {
+            if matches!(fairlead_nft::exists(fairlead_policy_rules::TABLE), Ok(false)) {
                 problems.set("policy", Table::new(fairlead_policy_rules::TABLE).commit().await.err());
             }
             tokio::time::sleep(CHECK_INTERVAL).await;

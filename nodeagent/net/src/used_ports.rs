@@ -73,9 +73,14 @@ fn served_by(port: &str, services: &[Cached<Service>], node: &Node) -> Option<St
     services.iter().find(has_it).map(|service| service.namespace().to_owned())
 }
 
-/// When each port of the annotation is given up, and its last value.
+/// What the annotation's next value depends on besides the open ports.
 #[derive(Default)]
-struct Memory(BTreeMap<Port, Instant>, String);
+struct Memory {
+    /// When each port is given up.
+    expiries: BTreeMap<Port, Instant>,
+    /// The last result of [`Memory::next`].
+    last_value: String,
+}
 
 impl Memory {
     /// The next value of the annotation. A port that has been removed from it by hand stays away unless it is open.
@@ -86,24 +91,24 @@ impl Memory {
         open: Vec<(Port, Duration)>,
         served_by: impl Fn(&str) -> Option<String>,
     ) -> String {
-        let (now, earlier) = (Instant::now(), std::mem::take(&mut self.0));
+        let (now, earlier) = (Instant::now(), std::mem::take(&mut self.expiries));
         let known: BTreeMap<_, _> =
             published.split_whitespace().map(|word| (word.split('+').next().unwrap_or(word), word)).collect();
         let kept = known.keys().map(|port| ((*port).to_owned(), earlier.get(*port).copied().unwrap_or(now + KEPT_FOR)));
-        self.0.extend(kept.filter(|(_, until)| now < *until));
-        self.0.extend(open.into_iter().map(|(port, kept_for)| (port, now + kept_for)));
-        let last = |port: &str| self.1.split(' ').find(|word| word.split('+').next() == Some(port));
+        self.expiries.extend(kept.filter(|(_, until)| now < *until));
+        self.expiries.extend(open.into_iter().map(|(port, kept_for)| (port, now + kept_for)));
+        let last = |port: &str| self.last_value.split(' ').find(|word| word.split('+').next() == Some(port));
         let word = |port: &Port| match known.get(port.as_str()).copied().or_else(|| last(port)) {
             Some(word) => word.to_owned(),
             None => served_by(port).map_or(port.clone(), |namespace| format!("{port}+{namespace}")),
         };
-        let words = Vec::from_iter(self.0.keys().take(PORTS_MAX).map(word));
+        let words = Vec::from_iter(self.expiries.keys().take(PORTS_MAX).map(word));
         // The informer may show the old value once more.
         for (port, until) in earlier.into_iter().filter(|(_, until)| now < *until + KEPT_FOR) {
-            self.0.entry(port).or_insert(until);
+            self.expiries.entry(port).or_insert(until);
         }
-        self.1 = words.join(" ");
-        self.1.clone()
+        self.last_value = words.join(" ");
+        self.last_value.clone()
     }
 }
 

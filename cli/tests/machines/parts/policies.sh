@@ -67,11 +67,14 @@ policy in 'podSelector: {}, ingress: [{from: [{podSelector: {matchLabels: {app: 
 address=$(on 1 'kubectl get pod two -o jsonpath={.status.podIP}')
 from_three() { on 1 "kubectl exec three -- busybox timeout 2 wget -qO- http://$address"; }
 eventually times_out on 1 "curl -s -m 1 http://$address"
-eventually on 2 'nft list table inet fairlead-policy-guard'
+eventually on 2 'nft list table inet fairlead-policy-guard; nft list table inet fairlead-pods-guard'
 stop 2
 on 2 'nft flush ruleset'
+on 2 "nft 'add table inet count; add chain inet count unwrapped { type filter hook prerouting priority 0; }
+    add rule inet count unwrapped iifname fairlead-vxlan counter'"
 times_out on 1 "curl -s -m 2 http://$address"
 ! responds two 200 2 2>/dev/null || fail "the pod's own ingress has reached it"
+on 2 'nft list chain inet count unwrapped' | grep -F 'packets 0 ' >/dev/null || fail 'the tunnel is open without its list of nodes'
 start_node 2 "$(manual cluster/setup.md 'fairlead agent')"
 eventually from_three
 tables=$(on 1 'nft list tables | grep -v guard | sort')

@@ -85,6 +85,78 @@ async fn a_tunnels_port_admits_only_the_nodes() {
     }
 }
 
+/// Runs `steps` while the guard holds its table.
+async fn guarded(tunnel: Option<&fairlead_nft::Text>, steps: impl Future<Output = ()>) {
+    let guard = guard("10.1.0.0/16".parse().unwrap(), tunnel, tunnel);
+    let steps = async {
+        eventually("the guard exists", async || fairlead_nft::exists(guard.name).unwrap()).await;
+        steps.await;
+    };
+    tokio::select! {
+        () = steps => {}
+        never = guard.run(|problem| assert_eq!(problem, None)) => match never {},
+    }
+}
+
+#[tokio::test]
+async fn a_flush_closes_the_tunnel_until_its_rules_are_back_or_an_earlier_release_runs() {
+    fairlead_nft::skip_without_root!();
+    let node = Namespace::enter();
+    let [peer, other] = [("peer", "198.18.0.2"), ("other", "198.18.0.3")].map(|(link, at)| node.attach(link, &[at]));
+    node.serve("node", &[53, 8472]);
+    let (own, tunnel) = (IpAddr::from([169, 254, 1, 1]), fairlead_nft::text!("udp dport 8472"));
+    let new_rules = || PodRules::new("10.1.0.0/16".parse().unwrap(), true, Some(tunnel.clone()));
+    let is_dropped = async |from: &Namespace| {
+        from.request(Protocol::Udp, 0, (own, 8472).into(), Duration::from_millis(300)).await == Outcome::Silence
+    };
+    let mut rules = new_rules();
+    rules.admit_senders(&tunnel, [[198, 18, 0, 2].into()].into());
+    guarded(Some(&tunnel), async {
+        for _ in 0..2 {
+            rules.ensure().await.unwrap();
+            assert_eq!(ask(&peer, Protocol::Udp, own, 8472).await, "node 198.18.0.2");
+            node.shell("nft flush ruleset");
+            rules.deleted().await;
+            assert!(is_dropped(&other).await);
+            assert_eq!(ask(&other, Protocol::Udp, own, 53).await, "node 198.18.0.3");
+        }
+        // 0.6.0 writes the table without the senders.
+        new_rules().ensure().await.unwrap();
+        eventually("the tunnel is open", async || !is_dropped(&peer).await).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_pod_keeps_to_its_own_addresses_without_the_nodes_rules() {
+    fairlead_nft::skip_without_root!();
+    let node = Namespace::enter();
+    let mut veth = Veth { ranges: Ranges::parse("10.1.0.0/24,fd00::/64").unwrap(), is_routed: true, mtu: None };
+    let (a, b) = (Pod::attached(&node, &mut veth, "a").await, Pod::attached(&node, &mut veth, "b").await);
+    a.namespace.shell("ip addr add 10.1.0.77/32 dev lo; ip addr add fd00::77/128 dev lo");
+    let receiver = b.namespace.inside(|| std::net::UdpSocket::bind("[::]:90")).unwrap();
+    receiver.set_read_timeout(Some(PATIENCE)).unwrap();
+    // Sends from the other address and then from the pod's own, which must be the first to arrive.
+    let check = async |family: usize| {
+        let (other, own) = (["10.1.0.77", "fd00::77"][family].parse().unwrap(), a.sandbox.addresses[family]);
+        assert_eq!(ask(&a.namespace, Protocol::Tcp, b.sandbox.addresses[family], 80).await, format!("b {own}"));
+        for source in [other, own] {
+            let socket = a.namespace.inside(|| std::net::UdpSocket::bind((source, 0))).unwrap();
+            socket.send_to(b"?", (b.sandbox.addresses[family], 90)).unwrap();
+        }
+        assert_eq!(receiver.recv_from(&mut [0]).unwrap().1.ip().to_canonical(), own);
+    };
+    node.shell("echo 0 >/proc/sys/net/ipv4/conf/all/rp_filter");
+    check(0).await;
+    node.shell("echo 2 >/proc/sys/net/ipv4/conf/all/rp_filter");
+    guarded(None, async {
+        node.shell("nft flush ruleset");
+        check(0).await;
+        check(1).await;
+    })
+    .await;
+}
+
 async fn check_built_in(is_routed: bool) {
     let node = Namespace::enter();
     let outside = node.attach("uplink", &["198.18.0.2"]);
@@ -124,6 +196,7 @@ async fn check_built_in(is_routed: bool) {
 
     if is_routed {
         assert_eq!(ask(&a.namespace, Protocol::Tcp, [10, 1, 0, 99].into(), 80).await, "Refused");
+        node.shell("echo 2 >/proc/sys/net/ipv4/conf/all/rp_filter");
         node.shell("nft 'add table ip count; add chain ip count seen { type filter hook forward priority 0; }; add rule ip count seen ip saddr 10.1.0.77 counter'");
         a.namespace.shell("ip addr add 10.1.0.77/32 dev eth0; ip route replace default via 10.1.0.1 src 10.1.0.77");
         a.namespace.request(Protocol::Udp, 0, (b.sandbox.addresses[0], 80).into(), Duration::from_millis(200)).await;
@@ -309,6 +382,13 @@ async fn a_host_port_on_loopback_is_for_the_node_alone() {
         assert_eq!(guarded.await, Outcome::Silence);
         node.shell("nft flush chain inet fairlead-hostports guard-loopback");
         assert_eq!(ask(&pod.namespace, Protocol::Tcp, loopback, 81).await, "node 10.1.0.2");
+        self::guarded(None, async {
+            assert_eq!(ask(&node, Protocol::Tcp, loopback, 8080).await, "a 10.1.0.1");
+            node.shell("nft flush ruleset");
+            let flushed = pod.namespace.request(Protocol::Tcp, 0, (loopback, 81).into(), Duration::from_millis(200));
+            assert_eq!(flushed.await, Outcome::Silence);
+        })
+        .await;
     }
 }
 

@@ -24,7 +24,7 @@ pub use fairlead_nft::Protocol;
 pub use ipam::Ranges;
 pub use plugins::{Invocation, PluginList};
 pub use repair::remove_other_ranges;
-pub use rules::{HostPort, HostPorts, PodRules, TABLES, guard_loopback};
+pub use rules::{HostPort, HostPorts, PodRules, TABLES, guard};
 pub use taken::check_ports_are_free;
 pub use veth::{BRIDGE_PREFIX, ROUTED_PREFIX, Veth, bring_up_loopback, detach};
 

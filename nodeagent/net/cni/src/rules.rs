@@ -12,6 +12,8 @@ use crate::{BRIDGE_PREFIX, During as _, Error, ROUTED_PREFIX, Result, Sandbox};
 
 const PODS_TABLE: &str = "fairlead-pods";
 const HOST_PORTS_TABLE: &str = "fairlead-hostports";
+const CHECK_SOURCE: &str = "check-source";
+const GUARD_TUNNEL: &str = "guard-tunnel";
 /// The names of this crate's tables.
 pub const TABLES: [&str; 2] = [PODS_TABLE, HOST_PORTS_TABLE];
 
@@ -28,6 +30,42 @@ pub struct HostPort {
     pub container_port: u16,
 }
 
+fn pod_interfaces() -> impl Iterator<Item = Interface> {
+    [ROUTED_PREFIX, BRIDGE_PREFIX].into_iter().filter_map(Interface::prefix)
+}
+
+/// The chains that limit what pods send. See [`PodRules::new`] for the arguments.
+fn checks(cluster: Ipv4Net, reserved: Option<&Text>) -> Vec<Item> {
+    let chain = |name: &'static str, priority: i32, rules| {
+        Item::base_chain(&Name::new(name), text!("type filter hook prerouting priority ", priority), rules)
+    };
+    let source =
+        Interface::prefix(ROUTED_PREFIX).map(|pods| text!("iifname ", pods, " fib saddr . iif oif missing drop"));
+    // The sysctls protect only the node's kernel: not its network manager, or the other pods of a bridge.
+    let messages = ["icmpv6 type nd-router-advert", "icmpv6 type nd-redirect", "icmp type redirect"];
+    let routes =
+        pod_interfaces().flat_map(|pods| messages.map(|message| text!("iifname ", pods, " ", message, " drop")));
+    let mut chains =
+        vec![chain(CHECK_SOURCE, -300, source.into_iter().collect()), chain("guard-routes", -300, routes.collect())];
+    if let Some(reserved) = reserved {
+        let senders = pod_interfaces().map(|pods| text!("iifname ", pods)).chain([text!("ip saddr ", cluster)]);
+        let rules = senders.map(|sender| text!(sender, " ct direction original ", reserved, " drop"));
+        // After NAT, so that no Service leads there either.
+        chains.push(chain("guard-nodes", 0, rules.collect()));
+    }
+    chains
+}
+
+/// What must hold while [`PodRules`] and [`HostPorts`] are flushed: the limits on what pods send, and a closed tunnel.
+///
+/// Its arguments are those of [`PodRules::new`] and [`PodRules::admit_senders`]. Run it in a process that outlives the agent.
+pub fn guard(cluster: Ipv4Net, reserved: Option<&Text>, tunnel: Option<&Text>) -> Guard {
+    let closed = tunnel.map(|tunnel| Guard::drop_unmarked("input", [tunnel.clone()]));
+    let rules = checks(cluster, reserved).into_iter().chain([loopback_guard()]).chain(closed).collect();
+    let chain = Name::new(if tunnel.is_some() { GUARD_TUNNEL } else { CHECK_SOURCE });
+    Guard { name: "fairlead-pods-guard", rules, follows: PODS_TABLE, chain }
+}
+
 /// Drops pods' router advertisements and redirects, and routed pods' packets with another's source address. Masquerades packets
 /// that leave the cluster.
 #[derive(Debug)]
@@ -40,27 +78,7 @@ impl PodRules {
     /// `reserved` matches the nodes' own tunnel or routing traffic, which no pod may send: it would pass for a node's.
     pub fn new(cluster: Ipv4Net, masquerades: bool, reserved: Option<Text>) -> PodRules {
         let mut table = Table::new(PODS_TABLE);
-        let check =
-            Interface::prefix(ROUTED_PREFIX).map(|pods| text!("iifname ", pods, " fib saddr . iif oif missing drop"));
-        let hook = text!("type filter hook prerouting priority -300");
-        table.add(Item::base_chain(&Name::new("check-source"), hook, check.into_iter().collect()));
-        // The sysctls protect only the node's kernel: not its network manager, or the other pods of a bridge.
-        let interfaces = [ROUTED_PREFIX, BRIDGE_PREFIX].into_iter().filter_map(Interface::prefix);
-        let messages = ["icmpv6 type nd-router-advert", "icmpv6 type nd-redirect", "icmp type redirect"];
-        let rules = interfaces.flat_map(|pods| messages.map(|message| text!("iifname ", pods, " ", message, " drop")));
-        let hook = text!("type filter hook prerouting priority -300");
-        table.add(Item::base_chain(&Name::new("guard-routes"), hook, rules.collect()));
-        if let Some(reserved) = reserved {
-            let interfaces = [ROUTED_PREFIX, BRIDGE_PREFIX].into_iter().filter_map(Interface::prefix);
-            let senders = interfaces.map(|pods| text!("iifname ", pods)).chain([text!("ip saddr ", cluster)]);
-            let rules = senders.map(|sender| text!(sender, " ct direction original ", reserved, " drop")).collect();
-            // After NAT, so that no Service leads there either.
-            table.add(Item::base_chain(
-                &Name::new("guard-nodes"),
-                text!("type filter hook prerouting priority 0"),
-                rules,
-            ));
-        }
+        checks(cluster, reserved.as_ref()).into_iter().for_each(|chain| table.add(chain));
         if masquerades {
             let rule = text!(
                 "ip saddr ",
@@ -86,7 +104,8 @@ impl PodRules {
             self.table.add(Item::set(&set, text!("type ipv4_addr")));
             let (hook, rule) =
                 (text!("type filter hook input priority 0"), text!(tunnel, " ip saddr != @", set, " drop"));
-            self.table.add(Item::base_chain(&Name::new("guard-tunnel"), hook, vec![rule]));
+            self.table.add(Item::base_chain(&Name::new(GUARD_TUNNEL), hook, vec![rule]));
+            Guard::marks("input", tunnel).into_iter().for_each(|chain| self.table.add(chain));
         }
         let old = self.senders.replace(nodes.clone()).unwrap_or_default();
         old.difference(&nodes).for_each(|gone| self.table.remove(&Item::element(&set, text!(gone))));
@@ -97,6 +116,11 @@ impl PodRules {
     pub async fn ensure(&mut self) -> Result<()> {
         self.table.verify().await;
         self.table.commit().await.map(drop).during("write the rules for masquerade and source checks")
+    }
+
+    /// Returns once another program has deleted the rules.
+    pub async fn deleted(&self) {
+        self.table.deleted().await;
     }
 }
 
@@ -171,18 +195,9 @@ fn route_loopback(sandboxes: &[Sandbox]) -> Result<()> {
 
 /// With `route_localnet` a pod could reach what listens on the node's loopback addresses. Replies get those only after NAT.
 fn loopback_guard() -> Item {
-    let interfaces = [ROUTED_PREFIX, BRIDGE_PREFIX].into_iter().filter_map(Interface::prefix);
-    let rules = interfaces
+    let rules = pod_interfaces()
         .flat_map(|pods| ["saddr", "daddr"].map(|end| text!("iifname ", pods, " ip ", end, " 127.0.0.0/8 drop")));
     Item::base_chain(&Name::new("guard-loopback"), text!("type filter hook prerouting priority -300"), rules.collect())
-}
-
-/// A copy of the rules that keep pods from the node's loopback addresses, which survives a flush as `route_localnet` does.
-pub fn guard_loopback() -> Guard {
-    let (mut rules, chain) = (Ruleset::default(), loopback_guard());
-    let name = chain.name().clone();
-    rules.add(chain);
-    Guard { name: "fairlead-loopback-guard", rules, follows: HOST_PORTS_TABLE, chain: name, is_wanted_at_first: false }
 }
 
 fn ruleset(sandboxes: &[Sandbox]) -> Ruleset {

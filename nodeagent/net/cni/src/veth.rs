@@ -57,8 +57,12 @@ pub(crate) fn bridge_name(ranges: &[IpNet]) -> String {
     format!("{BRIDGE_PREFIX}{hash:08x}")
 }
 
-/// Keeps the kernel from learning routes and addresses on an interface that leads to pods.
+/// Keeps the kernel from learning routes and addresses on an interface that leads to pods, and from accepting another's IPv4
+/// address from a routed pod. nftables checks that too, because the kernel uses the looser of this setting and the machine's.
 pub(crate) fn distrust(interface: &str) -> Result<()> {
+    if interface.starts_with(ROUTED_PREFIX) {
+        sysctl(&format!("ipv4/conf/{interface}/rp_filter"), "1")?;
+    }
     // It is absent if the kernel has no IPv6, or the MTU is too small for it.
     if Path::new("/proc/sys/net/ipv6/conf").join(interface).exists() {
         sysctl(&format!("ipv6/conf/{interface}/accept_ra"), "0")?;

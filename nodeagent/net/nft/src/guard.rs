@@ -2,25 +2,29 @@
 //!
 //! The kernel lets only its creator's socket change a table with the flag `owner`, and deletes it with that socket. So an `nft`
 //! process holds it, and its rules are fixed. Since it ends with the caller, no other release or setting finds it in its way.
+//!
+//! For rules that change, it fails closed. Their table flips two bits of each packet's mark after all other chains, and flips them
+//! back in the last one. In between, the guard drops the packets in which both are clear. No other rule or route sees that mark.
 
 use std::convert::Infallible;
 use std::io;
 use std::process::Stdio;
 use std::time::Duration;
 
-use tokio::io::AsyncWriteExt as _;
-use tokio::process::{Child, Command};
-use tokio::time::{Instant, sleep};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
+use tokio::process::{Child, ChildStderr, Command};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::netlink::Socket;
-use crate::{Name, Ruleset, inventory, script};
+use crate::{Error, Item, Name, Ruleset, Text, inventory, script, text};
 
 const INTERVAL: Duration = Duration::from_millis(250);
-/// For `nft` to create the table. It fails while an earlier process has it, and before Linux 5.12.
-const CREATED_WITHIN: Duration = Duration::from_secs(2);
-const RETRY_MAX: Duration = Duration::from_secs(300);
+const RETRY_MAX: Duration = Duration::from_secs(60);
+/// Two bits, so that a program that uses one of them does not lose its packets.
+const CHECKED: u32 = 0x1100_0000;
+const PRIORITY: i32 = i32::MAX - 1;
 
-/// A table that is wanted while another table has a certain chain, and stays as it is while that table is missing.
+/// A table that is wanted unless another table exists without a certain chain. While that table is missing, it stays as it is.
 #[derive(Debug)]
 pub struct Guard {
     /// Its name in the `inet` family.
@@ -31,59 +35,116 @@ pub struct Guard {
     pub follows: &'static str,
     /// The chain.
     pub chain: Name,
-    /// Whether it is wanted if the other table is missing from the start.
-    pub is_wanted_at_first: bool,
 }
 
 /// Whether the `inet` family has this table.
-pub fn exists(table: &str) -> bool {
-    Socket::open().is_ok_and(|socket| inventory::has_table(&socket, table))
+///
+/// # Errors
+/// If the kernel cannot be queried.
+pub fn exists(table: &str) -> io::Result<bool> {
+    inventory::has_table(&Socket::open()?, table)
 }
 
-impl Guard {
-    /// Keeps the table for as long as it is wanted and this future lives.
-    pub async fn run(&self) -> Infallible {
-        let Ok(socket) = Socket::open() else {
-            loop {
-                sleep(RETRY_MAX).await;
-            }
-        };
-        let (mut holder, mut is_wanted) = (None, self.is_wanted_at_first);
-        let (mut retry_at, mut delay) = (Instant::now(), CREATED_WITHIN);
-        loop {
-            is_wanted = inventory::has_chain(&socket, self.follows, &self.chain).unwrap_or(is_wanted);
-            if !is_wanted {
-                holder = None;
-            } else if holder.is_some() && inventory::has_table(&socket, self.name) {
-                (retry_at, delay) = (Instant::now(), CREATED_WITHIN);
-            } else if Instant::now() >= retry_at {
-                if delay > CREATED_WITHIN {
-                    tracing::warn!(
-                        table = self.name,
-                        "cannot create a table that survives a flush; it needs Linux 5.12"
-                    );
-                }
-                // An earlier process's table would pass for ours, and then vanish.
-                if !inventory::has_table(&socket, self.name) {
-                    holder = self.hold().await.ok();
-                    (retry_at, delay) = (Instant::now() + delay, RETRY_MAX.min(delay * 2));
-                }
-            }
-            sleep(INTERVAL).await;
-        }
-    }
+fn late_chain(name: &'static str, hook: &'static str, priority: i32, rules: Vec<Text>) -> Item {
+    let declaration = text!("type filter hook ", hook, " priority ", priority);
+    Item::base_chain(&Name::new(text!(name, "-", hook)), declaration, rules)
+}
 
-    /// The process ends with its input, so also if this one is killed.
-    async fn hold(&self) -> io::Result<Child> {
-        let mut commands = format!("add table inet {} {{ flags owner; }}\n", self.name);
-        script::delta(&mut commands, self.name, self.rules.iter().map(|(id, body)| (id, None, Some(body))));
+/// The process that owns a guard's table. It ends with its input, so also if this one is killed.
+struct Holder {
+    _process: Child,
+    messages: Lines<BufReader<ChildStderr>>,
+}
+
+impl Holder {
+    async fn start(guard: &Guard) -> io::Result<Holder> {
+        let mut commands = format!("add table inet {} {{ flags owner; }}\n", guard.name);
+        script::delta(&mut commands, guard.name, guard.rules.iter().map(|(id, body)| (id, None, Some(body))));
         let mut nft = Command::new("nft");
         // It would save its history in the home directory.
         nft.arg("--interactive").env("HOME", "/nonexistent").kill_on_drop(true);
-        let mut child = nft.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+        let mut process = nft.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
         // One line is one transaction.
         let line = commands.trim_end().replace('\n', "; ") + "\n";
-        child.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?.write_all(line.as_bytes()).await?;
-        Ok(child)
+        process.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?.write_all(line.as_bytes()).await?;
+        let messages = BufReader::new(process.stderr.take().ok_or(io::ErrorKind::BrokenPipe)?).lines();
+        Ok(Holder { _process: process, messages })
+    }
+
+    /// Waits until the table has been rejected, or the process has exited.
+    async fn failure(&mut self) -> String {
+        while let Ok(Some(line)) = self.messages.next_line().await {
+            if let Some((_, cause)) = line.split_once("Error: ") {
+                return format!("{cause}; it needs Linux 5.12 and nft 0.9.9");
+            }
+        }
+        "nft has exited".to_owned()
+    }
+}
+
+impl Guard {
+    /// The chains by which the other table shows that it has checked `packets` at `hook`.
+    pub fn marks(hook: &'static str, packets: &Text) -> [Item; 2] {
+        [("mark", PRIORITY - 1), ("unmark", PRIORITY + 1)].map(|(name, priority)| {
+            late_chain(name, hook, priority, vec![text!(packets, " meta mark set meta mark ^ ", CHECKED)])
+        })
+    }
+
+    /// The guard's chain that drops each of `packets` at `hook`, unless [`Guard::marks`] have seen it.
+    pub fn drop_unmarked(hook: &'static str, packets: impl IntoIterator<Item = Text>) -> Item {
+        let rules = packets.into_iter().map(|packets| text!("meta mark & ", CHECKED, " == 0 ", packets, " drop"));
+        late_chain("guard", hook, PRIORITY, rules.collect())
+    }
+
+    /// Keeps the table for as long as it is wanted and this future lives. `report` gets the current problem, if there is one.
+    pub async fn run(&self, report: impl Fn(Option<String>)) -> Infallible {
+        self.run_with(Socket::open, report).await
+    }
+
+    pub(crate) async fn run_with(
+        &self,
+        open: impl Fn() -> io::Result<Socket>,
+        report: impl Fn(Option<String>),
+    ) -> Infallible {
+        let (mut socket, mut holder, mut is_wanted) = (None, None, true);
+        let (mut failure, mut reported) = (None, None);
+        let (mut retry_at, mut delay) = (Instant::now(), INTERVAL);
+        loop {
+            // One socket for all polls, because closing one waits for a transaction in progress.
+            let state = socket.take().map_or_else(&open, Ok).and_then(|current| {
+                is_wanted = inventory::has_chain(&current, self.follows, &self.chain)?.unwrap_or(is_wanted);
+                let exists = inventory::has_table(&current, self.name)?;
+                socket = Some(current);
+                Ok(exists)
+            });
+            let exists = matches!(state, Ok(true));
+            if !is_wanted || exists && holder.is_some() {
+                (failure, delay) = (None, INTERVAL);
+            }
+            holder.take_if(|_| !is_wanted);
+            let mut failed = None;
+            // If the table exists without a holder, it is an earlier process's, and about to vanish.
+            if is_wanted && holder.is_none() && !exists && Instant::now() >= retry_at {
+                match Holder::start(self).await {
+                    Ok(started) => holder = Some(started),
+                    Err(error) => failed = Some(Error::Start(error).to_string()),
+                }
+            }
+            let unread = state.err().map(|error| format!("cannot read the tables of nftables: {error}"));
+            let problem = failure.clone().or(unread);
+            if problem != reported {
+                reported.clone_from(&problem);
+                report(problem);
+            }
+            match &mut holder {
+                Some(holder) => failed = timeout(INTERVAL, holder.failure()).await.ok(),
+                None => sleep(INTERVAL).await,
+            }
+            if let Some(cause) = failed {
+                let name = self.name;
+                failure = Some(format!("cannot hold the table {name}, which protects pods after a flush: {cause}"));
+                (holder, retry_at, delay) = (None, Instant::now() + delay, RETRY_MAX.min(delay * 2));
+            }
+        }
     }
 }

@@ -1,13 +1,15 @@
-//! Reads the outline of a table from the kernel. Unlike `nft list`, the cost does not grow with the number of elements.
+//! Reads a table from the kernel. Unlike with `nft list`, the cost of its outline does not grow with the number of elements.
 //!
 //! Source of the numbers: `linux/netfilter/nf_tables.h`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
 use std::ops::ControlFlow;
 
 use crate::Name;
-use crate::netlink::{ACK, DUMP, Socket, attribute, field, find};
+use crate::fingerprints::Reading;
+use crate::netlink::{ACK, DUMP, Socket, attribute, attributes, field, find};
 
 const INET: u8 = 1;
 const IPV4: u8 = 2;
@@ -22,9 +24,11 @@ const TABLE: u16 = 1;
 const TABLE_FLAGS: u16 = 2;
 const CHAIN_NAME: u16 = 3;
 const CHAIN_HOOK: u16 = 4;
+const CHAIN_POLICY: u16 = 5;
 const HOOK_NUMBER: u16 = 1;
 const FORWARD: u32 = 2;
 const RULE_CHAIN: u16 = 2;
+const RULE_EXPRESSIONS: u16 = 4;
 const SET_NAME: u16 = 2;
 const SET_FLAGS: u16 = 3;
 const ELEMENT_LIST: u16 = 3;
@@ -63,39 +67,65 @@ pub(crate) fn generation() -> io::Result<u32> {
     Ok(generation)
 }
 
-pub(crate) fn is_missing(socket: &Socket, table: &str) -> bool {
-    let found = socket.request((GET_TABLE, ACK, INET), &string(TABLE, table), |_| ControlFlow::Continue(()));
-    found.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+fn has(socket: &Socket, kind: u16, filter: &[u8]) -> io::Result<bool> {
+    match socket.request((kind, ACK, INET), filter, |_| ControlFlow::Continue(())) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        found => found.map(|()| true),
+    }
 }
 
-pub(crate) fn has_table(socket: &Socket, table: &str) -> bool {
-    socket.request((GET_TABLE, ACK, INET), &string(TABLE, table), |_| ControlFlow::Continue(())).is_ok()
+pub(crate) fn has_table(socket: &Socket, table: &str) -> io::Result<bool> {
+    has(socket, GET_TABLE, &string(TABLE, table))
 }
 
 /// `None` if the table does not exist, or was replaced meanwhile.
-pub(crate) fn has_chain(socket: &Socket, table: &str, chain: &Name) -> Option<bool> {
+pub(crate) fn has_chain(socket: &Socket, table: &str, chain: &Name) -> io::Result<Option<bool>> {
     let filter = [string(TABLE, table), string(CHAIN_NAME, chain.as_str())].concat();
-    let find = || socket.request((GET_CHAIN, ACK, INET), &filter, |_| ControlFlow::Continue(()));
-    let is_absent = || find().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
-    if find().is_ok() {
-        return Some(true);
+    if has(socket, GET_CHAIN, &filter)? {
+        return Ok(Some(true));
     }
     // The same error stands for a missing table.
-    (has_table(socket, table) && is_absent() && has_table(socket, table)).then_some(false)
+    let is_absent = has_table(socket, table)? && !has(socket, GET_CHAIN, &filter)? && has_table(socket, table)?;
+    Ok(is_absent.then_some(false))
+}
+
+/// Passes the payload of each object of a kind in the table to `each`.
+fn dump(socket: &Socket, table: &str, kind: u16, each: &mut dyn FnMut(&[u8])) -> io::Result<()> {
+    socket.request((kind, DUMP, INET), &string(TABLE, table), |payload| {
+        if name(payload, TABLE).is_some_and(|name| name.as_str() == table) {
+            each(payload);
+        }
+        ControlFlow::Continue(())
+    })
+}
+
+/// Reads the table's chains, and the elements of `sets`.
+pub(crate) fn fingerprints(table: &str, sets: &[Name]) -> io::Result<Reading> {
+    let (socket, mut chains) = (Socket::open()?, BTreeMap::<_, DefaultHasher>::new());
+    for (kind, chain, content) in [(GET_CHAIN, CHAIN_NAME, CHAIN_POLICY), (GET_RULE, RULE_CHAIN, RULE_EXPRESSIONS)] {
+        dump(&socket, table, kind, &mut |payload| {
+            (field(payload, chain), field(payload, content)).hash(chains.entry(name(payload, chain)).or_default());
+        })?;
+    }
+    let mut reading: Reading = chains.values().map(DefaultHasher::finish).collect();
+    for set in sets {
+        let filter = [string(TABLE, table), string(SET_NAME, set.as_str())].concat();
+        socket.request((GET_ELEMENTS, DUMP, INET), &filter, |payload| {
+            for (_, element) in attributes(field(payload, ELEMENT_LIST).unwrap_or_default()) {
+                let mut hasher = DefaultHasher::new();
+                (set, element).hash(&mut hasher);
+                reading.insert(hasher.finish());
+            }
+            ControlFlow::Continue(())
+        })?;
+    }
+    Ok(reading)
 }
 
 /// `None` if the table does not exist, is dormant, or has a name in it that we cannot have written.
 pub(crate) fn read(table: &str) -> io::Result<Option<Inventory>> {
-    let (socket, filter) = (Socket::open()?, string(TABLE, table));
-    let (mut inventory, mut is_usable) = (Inventory::default(), false);
-    let dump = |kind, each: &mut dyn FnMut(&[u8])| {
-        socket.request((kind, DUMP, INET), &filter, |payload| {
-            if name(payload, TABLE).is_some_and(|name| name.as_str() == table) {
-                each(payload);
-            }
-            ControlFlow::Continue(())
-        })
-    };
+    let (socket, mut inventory, mut is_usable) = (Socket::open()?, Inventory::default(), false);
+    let dump = |kind, each: &mut dyn FnMut(&[u8])| dump(&socket, table, kind, each);
     dump(GET_TABLE, &mut |payload| is_usable = number(payload, TABLE_FLAGS) & TABLE_IS_DORMANT == 0)?;
     if !is_usable {
         return Ok(None);

@@ -6,6 +6,7 @@
 
 pub mod addresses;
 pub mod conntrack;
+mod fingerprints;
 pub mod firewall;
 mod guard;
 mod inventory;

@@ -118,6 +118,15 @@ impl Ruleset {
         self.0.iter().map(|(id, (body, _))| (id, body))
     }
 
+    /// The sets and maps that no rule fills.
+    pub(crate) fn static_sets(&self) -> impl Iterator<Item = &Name> {
+        let sets = self.iter().map_while(|item| match item {
+            (Id::Set(name), Body::Set(kind, _)) => Some((name, *kind)),
+            _ => None,
+        });
+        sets.filter(|(_, kind)| *kind != SetKind::Dynamic).map(|(name, _)| name)
+    }
+
     pub(crate) fn has_elements(&self, set: &Name) -> bool {
         let first = self.0.range(Id::Element(set.clone(), Text::default())..).next();
         matches!(first, Some((Id::Element(name, _), _)) if name == set)

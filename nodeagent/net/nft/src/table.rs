@@ -7,13 +7,17 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::fs::{MemfdFlags, memfd_create};
+use tokio::time::Instant;
 
+use crate::fingerprints::Fingerprints;
 use crate::netlink::Socket;
-use crate::ruleset::{Body, Id, SetKind};
+use crate::ruleset::{Body, Id};
 use crate::{Item, Ruleset, inventory, script};
 
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(300);
 const PRESENCE_INTERVAL: Duration = Duration::from_millis(100);
+/// Reading all of a table delays its next commit, so the next reading waits a second for every so many items.
+const ITEMS_PER_SECOND: usize = 2_000;
 /// nft quotes the failed command, which can have thousands of elements.
 const MESSAGE_CHARACTERS_MAX: usize = 500;
 
@@ -50,14 +54,24 @@ pub struct Table {
     desired: Ruleset,
     /// The kernel's state of the items that were touched since the last commit. `None` if the kernel's state is unknown.
     journal: Option<BTreeMap<Id, Option<Body>>>,
-    /// The kernel's generation at the last successful verification.
+    /// The kernel's generation at the last successful check of the outline.
     verified: Option<u32>,
+    fingerprints: Fingerprints,
+    /// The kernel's generation at the last reading of all items, and when the next may follow.
+    read: Option<(u32, Instant)>,
 }
 
 impl Table {
     /// A table with no desired content. The kernel is not touched before the first commit, which replaces what is there.
     pub fn new(name: &'static str) -> Table {
-        Table { name, desired: Ruleset::default(), journal: None, verified: None }
+        Table {
+            name,
+            desired: Ruleset::default(),
+            journal: None,
+            verified: None,
+            fingerprints: Fingerprints::default(),
+            read: None,
+        }
     }
 
     /// The desired content.
@@ -113,10 +127,15 @@ impl Table {
                     break 'commit Commit::Nothing;
                 }
                 match run(&delta).await {
-                    Ok(()) => break 'commit Commit::Delta,
+                    Ok(()) => {
+                        let changed = journal.into_iter().filter(|(id, old)| old.as_ref() != desired.get(id));
+                        changed.for_each(|(id, _)| self.fingerprints.note(id, desired));
+                        break 'commit Commit::Delta;
+                    }
                     Err(error) => tracing::warn!(table, %error, "cannot update an nftables table; rewriting it"),
                 }
             }
+            (self.fingerprints, self.read) = (Fingerprints::default(), None);
             if let Ok(Ok(Some(existing))) = fairlead_task::spawn_blocking(move || inventory::read(table)).await {
                 match run(&script::full(table, desired, Some(&existing))).await {
                     Ok(()) => break 'commit Commit::Full,
@@ -130,28 +149,57 @@ impl Table {
         Ok(commit)
     }
 
-    /// Checks that the table has its chains, each with the right number of rules, and that none of its sets was flushed.
-    /// If not, returns false and makes the next commit a full sync. It does not notice a change to a single element.
+    /// Checks that no other program has changed the table. If one has, returns false and makes the next commit a full sync.
     ///
+    /// A flush is noticed at once. In a large table, a single changed element or rule is noticed a second later for every 2,000 items.
     /// Call it right after a commit: with uncommitted changes it checks nothing.
     #[fairlead_task::compiled_once]
     pub async fn verify(&mut self) -> bool {
-        let Some(journal) = &self.journal else { return false };
-        let generation = inventory::generation().ok();
-        if !journal.is_empty() || generation.is_some() && generation == self.verified {
-            return true;
-        }
-        let (table, mut chains, mut filled) = (self.name, BTreeMap::new(), Vec::new());
-        for (id, body) in self.desired.iter() {
-            match (id, body) {
-                (Id::Chain(name), Body::Chain { rules, .. }) => drop(chains.insert(name.clone(), rules.len())),
-                (Id::Set(name), Body::Set(kind, _)) if *kind != SetKind::Dynamic => {
-                    filled.push((name.clone(), self.desired.has_elements(name)));
+        if self.journal.as_ref().is_some_and(BTreeMap::is_empty) {
+            match self.is_intact().await {
+                Ok(true) => {}
+                Ok(false) => {
+                    tracing::warn!(table = self.name, "another program changed an nftables table; rewriting it");
+                    self.invalidate();
                 }
-                (Id::Element(..), _) => break,
-                _ => {}
+                Err(error) => tracing::warn!(table = self.name, %error, "cannot verify an nftables table"),
             }
         }
+        self.journal.is_some()
+    }
+
+    async fn is_intact(&mut self) -> io::Result<bool> {
+        let generation = inventory::generation()?;
+        if self.verified != Some(generation) && !self.has_outline().await? {
+            return Ok(false);
+        }
+        self.verified = Some(generation);
+        if self.read.is_some_and(|(read, next)| read == generation || Instant::now() < next) {
+            return Ok(true);
+        }
+        // A dump can skip an item while the kernel resizes a set, or another table changes.
+        let is_intact = self.has_items().await? || self.has_items().await?;
+        let pause = Duration::from_secs((self.desired.iter().count() / ITEMS_PER_SECOND) as u64);
+        self.read = Some((generation, Instant::now() + pause));
+        Ok(is_intact)
+    }
+
+    async fn has_items(&mut self) -> io::Result<bool> {
+        let (table, sets) = (self.name, Vec::from_iter(self.desired.static_sets().cloned()));
+        let reading = fairlead_task::spawn_blocking(move || inventory::fingerprints(table, &sets)).await??;
+        Ok(self.fingerprints.accept(reading, &self.desired))
+    }
+
+    /// Whether the table has its chains, each with the right number of rules, and none of its sets was flushed.
+    async fn has_outline(&self) -> io::Result<bool> {
+        let (table, mut chains) = (self.name, BTreeMap::new());
+        for (id, body) in self.desired.iter().take_while(|(id, _)| !matches!(id, Id::Element(..))) {
+            if let (Id::Chain(name), Body::Chain { rules, .. }) = (id, body) {
+                chains.insert(name.clone(), rules.len());
+            }
+        }
+        let filled =
+            Vec::from_iter(self.desired.static_sets().map(|set| (set.clone(), self.desired.has_elements(set))));
         let check = move || -> io::Result<bool> {
             let Some(found) = inventory::read(table)?.filter(|found| found.chains == chains) else { return Ok(false) };
             for (set, is_filled) in &filled {
@@ -161,26 +209,16 @@ impl Table {
             }
             Ok(true)
         };
-        match fairlead_task::spawn_blocking(check).await.map_err(io::Error::from).flatten() {
-            Ok(true) => self.verified = generation,
-            Ok(false) => {
-                tracing::warn!(table, "another program changed an nftables table; rewriting it");
-                self.invalidate();
-            }
-            Err(error) => tracing::warn!(table, %error, "cannot verify an nftables table"),
-        }
-        self.journal.is_some()
+        fairlead_task::spawn_blocking(check).await?
     }
 
     /// Returns within 0.1 s of the table's deletion, as by `nft flush ruleset`. It never returns after a failed commit.
-    ///
-    /// It polls, because a subscriber would make the kernel report every element of every table's transactions.
     pub async fn deleted(&self) {
         // One socket for all polls: closing one waits for a transaction in progress.
         let (Some(_), Ok(socket)) = (&self.journal, Socket::open()) else { return std::future::pending().await };
         loop {
             tokio::time::sleep(PRESENCE_INTERVAL).await;
-            if inventory::is_missing(&socket, self.name) {
+            if matches!(inventory::has_table(&socket, self.name), Ok(false)) {
                 return;
             }
         }

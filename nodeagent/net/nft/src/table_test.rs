@@ -1,12 +1,14 @@
 //! Tables and connection tracking against the kernel.
 
+use std::cell::{Cell, RefCell};
 use std::net::Ipv4Addr;
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use crate::lab::{Namespace, Outcome, PATIENCE};
-use crate::{Commit, Error, Item, Name, Protocol, Ruleset, Table, conntrack, delete_table, text};
+use crate::lab::{Namespace, Outcome, PATIENCE, eventually};
+use crate::netlink::Socket;
+use crate::{Commit, Error, Guard, Item, Name, Protocol, Ruleset, Table, conntrack, delete_table, text};
 
 /// A verdict map that leads to chains, each with a set of its own.
 fn ruleset(random: &mut StdRng) -> Ruleset {
@@ -83,6 +85,74 @@ async fn damage_is_noticed_and_repaired() {
         assert!(!table.verify().await, "{damage}");
         assert_eq!(table.commit().await.unwrap(), Commit::Full);
         assert_eq!(node.listing("test-table"), intact, "{damage}");
+    }
+}
+
+#[tokio::test]
+async fn a_single_changed_element_or_rule_is_noticed_beside_our_own_changes() {
+    crate::skip_without_root!();
+    let (node, map, seen) = (Namespace::enter(), Name::new("by-port"), Name::new("seen"));
+    let entry = |port: u16| Item::mapping(&map, text!(port), text!("drop"));
+    let rules = vec![text!("tcp dport vmap @", map), text!("udp dport { 1, 2 } update @", seen, " { ip saddr }")];
+    let items = [
+        Item::map(&map, text!("type inet_service : verdict")),
+        Item::dynamic_set(&seen, text!("type ipv4_addr"), 600),
+        Item::base_chain(&Name::new("main"), text!("type filter hook forward priority 0"), rules),
+    ];
+    let mut table = committed(items.into_iter().chain([entry(1), entry(2)]).collect()).await;
+    let first_rule = "handle $(nft -a list chain inet test-table main | sed -n '/vmap/s/.* //p')";
+    for (port, damage) in (10..).zip([
+        "add element inet test-table by-port { 3 : accept }",
+        "delete element inet test-table by-port { 1 }",
+        "delete element inet test-table by-port { 1 }; add element inet test-table by-port { 1 : accept }",
+        "add chain inet test-table main { policy drop; }",
+        &format!("replace rule inet test-table main {first_rule} accept"),
+    ]) {
+        assert!(table.verify().await);
+        node.shell(&format!("nft 'add table inet other-{port}; add element inet test-table seen {{ 10.0.0.{port} }}'"));
+        table.add(entry(port));
+        assert_eq!(table.commit().await.unwrap(), Commit::Delta);
+        assert!(table.verify().await, "our own change, another table and a set that rules fill");
+        let intact = node.shell("nft list chain inet test-table main");
+        node.shell(&format!("nft \"{damage}\""));
+        table.remove(&entry(port));
+        table.add(entry(port + 100));
+        assert_eq!(table.commit().await.unwrap(), Commit::Delta);
+        assert!(!table.verify().await, "{damage}");
+        assert_eq!(table.commit().await.unwrap(), Commit::Full);
+        assert_eq!(node.shell("nft list chain inet test-table main"), intact);
+        let entries = node.shell("nft list map inet test-table by-port");
+        assert!(entries.contains("{ 1 : drop") && !entries.contains("accept"), "{entries}");
+    }
+}
+
+#[tokio::test]
+async fn a_guard_reports_its_failures_and_holds_its_table_without_a_socket() {
+    crate::skip_without_root!();
+    let (node, chain) = (Namespace::enter(), Name::new("main"));
+    let guard = |name, rule: &'static str| {
+        let rules = Ruleset::from_iter([Item::chain(&chain, vec![text!(rule)])]);
+        Guard { name, rules, follows: "test-table", chain: chain.clone() }
+    };
+    let (good, bad, can_open) = (guard("good", "drop"), guard("bad", "jump missing-chain"), Cell::new(false));
+    let problems = [RefCell::new(None), RefCell::new(None)];
+    let has_problem =
+        |index: usize, text| problems[index].borrow().as_ref().is_some_and(|it: &String| it.contains(text));
+    let open = || if can_open.get() { Socket::open() } else { Err(std::io::Error::other("no descriptors")) };
+    let steps = async {
+        eventually("the table exists", async || crate::exists("good").unwrap()).await;
+        eventually("both report", async || has_problem(0, "no descriptors") && has_problem(1, "No such file")).await;
+        can_open.set(true);
+        eventually("the problem has ended", async || problems[0].borrow().is_none()).await;
+        assert_eq!(node.shell("nft flush ruleset; nft list tables"), "table inet good\n");
+        node.shell("nft add table inet test-table");
+        eventually("neither is wanted", async || !crate::exists("good").unwrap() && problems[1].borrow().is_none())
+            .await;
+    };
+    tokio::select! {
+        () = steps => {}
+        never = good.run_with(open, |problem| drop(problems[0].replace(problem))) => match never {},
+        never = bad.run(|problem| drop(problems[1].replace(problem))) => match never {},
     }
 }
 

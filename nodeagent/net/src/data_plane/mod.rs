@@ -85,6 +85,16 @@ pub struct Spec {
     /// Whether the agent enforces NetworkPolicy.
     #[serde(default)]
     policy: bool,
+    /// Absent if the agent is of a release whose rules expect no guard.
+    #[serde(default)]
+    pods: Option<Pods>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Pods {
+    backend: crate::Backend,
+    /// The cluster CIDR, with the length of its prefix.
+    cluster: (Ipv4Addr, u8),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -17,6 +17,8 @@ use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::core_v1::{Node, Service};
 use fairlead_typed::discovery_v1::EndpointSlice;
 use fairlead_typed::networking_v1::{Ingress, IngressClass};
+use futures::future::join_all;
+use ipnet::Ipv4Net;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::UnixListener;
 use tokio::net::unix::pipe;
@@ -26,9 +28,9 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::Spec;
 use super::control::{self, Process, Report};
 use super::dns_port::{self, Translation};
+use super::{Pods, Spec};
 use crate::network::spawned;
 use crate::problems::{CHECK_INTERVAL, Problems};
 use crate::reachability::Reachability;
@@ -79,7 +81,7 @@ pub async fn run(spec: &Spec, log_error: Option<String>, shutdown: CancellationT
         let relay = shutdown.run_until_cancelled(run_relay(spec, &problems));
         tokio::select! {
             _ = async { tokio::join!(run_dns(spec, &context, &reachability, &problems), relay, shutdown.cancelled()) } => {}
-            _ = async { tokio::join!(accept, follow_certificate(spec, &client), run_guards(spec)) } => {}
+            _ = async { tokio::join!(accept, follow_certificate(spec, &client), run_guards(spec, &problems)) } => {}
         }
     };
     tokio::join!(run_ingress(spec, &context, &reachability, &problems), exclusive, probe);
@@ -195,10 +197,14 @@ async fn follow_certificate(spec: &Spec, client: &Client) {
 }
 
 /// Holds the tables that keep pods closed after a flush of nftables, also while the agent is down.
-async fn run_guards(spec: &Spec) {
+async fn run_guards(spec: &Spec, problems: &Problems<'_>) {
     let interfaces = Vec::from_iter([ROUTED_PREFIX, BRIDGE_PREFIX].into_iter().filter_map(Interface::prefix));
-    let (policies, loopback) = (fairlead_policy_rules::guard(&interfaces), fairlead_cni::guard_loopback());
-    tokio::join!(futures::future::OptionFuture::from(spec.policy.then(|| policies.run())), loopback.run());
+    let policies = spec.policy.then(|| fairlead_policy_rules::guard(&interfaces));
+    let pods = spec.pods.and_then(|Pods { backend, cluster: (network, length) }| {
+        let cluster = Ipv4Net::new(network, length).ok()?;
+        Some(fairlead_cni::guard(cluster, backend.reserved(cluster).as_ref(), backend.tunnel().as_ref()))
+    });
+    join_all(policies.iter().chain(&pods).map(|guard| guard.run(|problem| problems.set(guard.name, problem)))).await;
 }
 
 async fn run_relay(spec: &Spec, problems: &Problems<'_>) {

@@ -110,6 +110,10 @@ impl Supervisor {
             ipip,
             probes: None,
             policy: settings.policy,
+            pods: Some(super::Pods {
+                backend: settings.backend,
+                cluster: (settings.cluster_cidr.addr(), settings.cluster_cidr.prefix_len()),
+            }),
         })
     }
 

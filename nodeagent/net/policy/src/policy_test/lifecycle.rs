@@ -225,7 +225,7 @@ async fn a_flush_without_an_agent_opens_no_pod_and_closes_only_a_node_that_isola
         add rule inet other after meta mark != { 0, 0x01000007 } drop'",
     );
     let guard = crate::guard(&[Interface::prefix("pod").unwrap()]);
-    let has_guard = async || fairlead_nft::exists(crate::GUARD_TABLE);
+    let has_guard = async || fairlead_nft::exists(crate::GUARD_TABLE).unwrap();
     let steps = async {
         for damage in ["flush ruleset", "flush table inet fairlead-policy", "delete table inet fairlead-policy"] {
             let mut agent = lab.start(&sandboxes);
@@ -246,7 +246,7 @@ async fn a_flush_without_an_agent_opens_no_pod_and_closes_only_a_node_that_isola
     };
     tokio::select! {
         () = steps => {}
-        never = guard.run() => match never {},
+        never = guard.run(|problem| assert_eq!(problem, None)) => match never {},
     }
 }
 
