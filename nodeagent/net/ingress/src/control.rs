@@ -284,12 +284,14 @@ impl Control<'_> {
         let classes = self.context.informer::<IngressClass>().lister().list();
         let all = oldest_first(self.context.informer::<Ingress>().lister().list(), |ingress| ingress);
         let (ours, others): (Vec<_>, _) = all.into_iter().partition(|each| ingress::is_ours(each, &classes));
+        ingress::add_tables(&mut compiler, &ours);
+        let gateways = self.gateways.get().map(|informers| gateway::compile(&mut compiler, informers));
         ingress::compile(&mut compiler, &ours);
         ingress::report_unserved(&mut compiler, &others, &classes);
-        let gateways = self.gateways.get().map(|informers| gateway::compile(&mut compiler, informers));
+        let plan = compiler.finish();
         let served = self.compiled.take().map(|earlier| earlier.served).unwrap_or_default();
         self.compiled = Some(Compiled { ours, others, gateways: gateways.unwrap_or_default(), served });
-        compiler.plan
+        plan
     }
 
     fn report(&mut self, problems: Vec<Problem>) {

@@ -1,6 +1,6 @@
 //! Compiles Ingresses into routing tables, and computes their status.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use fairlead_client::cache::Key;
@@ -14,6 +14,7 @@ use http::StatusCode;
 use crate::annotations::{self, Meaning};
 use crate::backend::{Backend, PortName};
 use crate::config::{CLASS, CONTROLLER, Config};
+use crate::holders::{Namespaces, SYSTEM};
 use crate::locations::{self, Dialect, Location, PathType};
 use crate::nginx::{self, Settings};
 use crate::plan::Compiler;
@@ -24,8 +25,6 @@ use crate::table::{Action, Ingresses, Matcher, Rule, Site, Table, Target};
 const ACME_CHALLENGES: &str = "/.well-known/acme-challenge/";
 /// The class that k3s comes with.
 const K3S_CLASS: &str = "traefik";
-/// Its rules without a host, and its default backends, also get the requests for other namespaces' hosts.
-const SYSTEM: &str = "kube-system";
 
 pub(crate) fn class_of(ingress: &Ingress) -> Option<&str> {
     ingress.annotation("kubernetes.io/ingress.class").or(ingress.spec().ingress_class_name())
@@ -250,12 +249,22 @@ fn add_certificates(compiler: &mut Compiler<'_>, ingress: &Ingress, all: &mut In
         let names: Vec<_> =
             if tls.hosts().is_empty() { hosts_of(ingress).collect() } else { tls.hosts().iter().collect() };
         for name in if names.is_empty() { vec![""] } else { names } {
-            all.certificates.entry(name).extend(certificate.value.clone());
+            all.certificates
+                .entry(name)
+                .extend(certificate.value.clone().map(|it| (ingress.namespace().to_owned(), it)));
         }
     }
 }
 
-/// Adds our Ingresses, oldest first, to the plan.
+/// Adds an empty table for each port of our Ingresses, so that no Gateway takes it for another use.
+pub(crate) fn add_tables(compiler: &mut Compiler<'_>, ours: &[Cached<Ingress>]) {
+    for port in ours.iter().flat_map(|ingress| ports(compiler.config, ingress)) {
+        let is_tls = port == compiler.config.https_port;
+        compiler.plan.tables.entry(port).or_insert_with(|| Table { is_tls, ..Table::default() });
+    }
+}
+
+/// Adds our Ingresses, oldest first, to the plan, which already has the Gateways and their hosts.
 pub(crate) fn compile(compiler: &mut Compiler<'_>, ours: &[Cached<Ingress>]) {
     let mut all = Ingresses::default();
     let mut ordered: Vec<_> = ours.iter().map(|ingress| Annotated::read(compiler, ingress)).collect();
@@ -275,37 +284,37 @@ pub(crate) fn compile(compiler: &mut Compiler<'_>, ours: &[Cached<Ingress>]) {
         add_certificates(compiler, ingress, &mut all);
         compiler.plan.users.extend(ports(compiler.config, ingress).map(|port| (port, (&**ingress).into())));
     }
-    let is_general =
-        |it: &&Annotated<'_>| it.ingress.spec().default_backend().is_some() || hosts_of(it.ingress).any(str::is_empty);
-    let general = Vec::from_iter(ordered.iter().filter(is_general));
-    all.hostless = hostless(compiler, &general, &tls_hosts);
-    let mut by_namespaces = BTreeMap::new();
-    let mut taken: HashSet<_> = hosts.keys().copied().collect();
+    let (mut taken, port) = (HashSet::<_>::from_iter(hosts.keys().copied()), compiler.config.http_port);
     for (host, owners) in &hosts {
-        let mut site = site(compiler, host, owners, &tls_hosts);
+        let site = site(compiler, host, owners, &tls_hosts);
         let holders = Vec::from_iter(owners.iter().copied().filter(|it| it.holds(host)));
-        let namespaces = BTreeSet::from_iter(holders.iter().map(|it| it.ingress.namespace()).chain([SYSTEM]));
-        let own = by_namespaces.entry(namespaces).or_insert_with_key(|namespaces| {
-            let own = Vec::from_iter(general.iter().copied().filter(|it| namespaces.contains(it.ingress.namespace())));
-            Arc::new(hostless(compiler, &own, &tls_hosts))
-        });
-        site.hostless = (!holders.is_empty()).then(|| Arc::clone(own));
+        let namespaces = Namespaces::from_iter(holders.iter().map(|it| it.ingress.namespace().to_owned()));
         for alias in aliases(compiler, &holders).iter().filter(|alias| taken.insert(alias)) {
             *all.sites.entry(alias) = site.clone();
             *all.default_backends.entry(alias) = all.default_backends.entry(host).clone();
             let certificates = all.certificates.entry(host).clone();
             all.certificates.entry(alias).extend(certificates);
+            compiler.holders(port).of_ingresses.entry(alias).clone_from(&namespaces);
         }
         *all.sites.entry(host) = site;
+        if !namespaces.is_empty() {
+            *compiler.holders(port).of_ingresses.entry(host) = namespaces;
+        }
+    }
+    let is_general =
+        |it: &&Annotated<'_>| it.ingress.spec().default_backend().is_some() || hosts_of(it.ingress).any(str::is_empty);
+    let (general, holders) = (Vec::from_iter(ordered.iter().filter(is_general)), compiler.holders(port));
+    let groups: HashSet<_> = holders.of_ingresses.values().chain(holders.of_gateways.values()).cloned().collect();
+    all.hostless = hostless(compiler, &general, &tls_hosts);
+    for namespaces in groups {
+        let is_own =
+            |it: &&Annotated<'_>| it.ingress.namespace() == SYSTEM || namespaces.contains(it.ingress.namespace());
+        let own = Vec::from_iter(general.iter().copied().filter(is_own));
+        all.hostless_of.insert(namespaces, hostless(compiler, &own, &tls_hosts));
     }
     let ingresses = Arc::new(all);
     for port in ours.iter().flat_map(|ingress| ports(compiler.config, ingress)) {
-        let is_tls = port == compiler.config.https_port;
-        compiler.plan.tables.entry(port).or_insert_with(|| Table {
-            is_tls,
-            ingresses: ingresses.clone(),
-            ..Table::default()
-        });
+        compiler.plan.tables.entry(port).and_modify(|table| table.ingresses = ingresses.clone());
     }
 }
 

@@ -14,6 +14,7 @@ mod filter;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateway;
+mod holders;
 mod ingress;
 mod locations;
 mod nginx;
@@ -38,6 +39,8 @@ mod comparison_test;
 mod fixture_test;
 #[cfg(test)]
 mod gateway_test;
+#[cfg(test)]
+mod holders_test;
 #[cfg(test)]
 mod ingress_test;
 #[cfg(test)]

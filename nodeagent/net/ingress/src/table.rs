@@ -12,6 +12,7 @@ use rustc_hash::FxHashMap;
 use crate::backend::Backend;
 use crate::certificate::Identity;
 use crate::filter::Filters;
+use crate::holders::{Holders, Namespaces};
 use crate::nginx::{Policy, Template};
 use crate::path;
 use crate::transport::Transport;
@@ -30,7 +31,7 @@ pub(crate) struct Hosts<T> {
 
 /// How many labels `*` stands for.
 #[derive(Clone, Copy)]
-enum Wildcard {
+pub(crate) enum Wildcard {
     /// In an Ingress, and in a certificate.
     OneLabel,
     /// In the Gateway API.
@@ -46,12 +47,16 @@ impl<T: Default> Hosts<T> {
         }
     }
 
+    pub(crate) fn values(&self) -> impl Iterator<Item = &T> {
+        self.exact.values().chain(self.wildcard.values()).chain(&self.any)
+    }
+
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
         self.exact.values_mut().chain(self.wildcard.values_mut()).chain(&mut self.any)
     }
 
     /// The values of the non-empty patterns that match, most specific first.
-    fn named(&self, host: &str, wildcard: Wildcard) -> impl Iterator<Item = &T> {
+    pub(crate) fn named(&self, host: &str, wildcard: Wildcard) -> impl Iterator<Item = &T> {
         let most = if matches!(wildcard, Wildcard::OneLabel) { 1 } else { usize::MAX };
         let dots = host.bytes().enumerate().filter(|(at, byte)| *byte == b'.' && *at > 0).take(most);
         self.exact.get(host).into_iter().chain(dots.filter_map(move |(at, _)| self.wildcard.get(&host[at..])))
@@ -187,10 +192,18 @@ pub(crate) struct Rule {
     pub(crate) action: Arc<Action>,
 }
 
+/// A rule of a route, under one of its hostnames.
+#[derive(Debug)]
+pub(crate) struct RouteRule {
+    pub(crate) rule: Rule,
+    /// The route's namespace, if that hostname gives it no right to a host.
+    pub(crate) guest: Option<Arc<str>>,
+}
+
 /// Sorts rules by the Gateway API's precedence. Equal ones keep their order.
-pub(crate) fn sort(rules: &mut Hosts<Vec<Rule>>) {
+pub(crate) fn sort(rules: &mut Hosts<Vec<RouteRule>>) {
     for rules in rules.values_mut() {
-        rules.sort_by_key(|Rule { matcher: it, .. }| {
+        rules.sort_by_key(|RouteRule { rule: Rule { matcher: it, .. }, .. }| {
             let length = it.pattern_length.unwrap_or(it.path.len());
             Reverse((it.is_exact, length, it.is_widened, it.method.is_some(), it.headers.len(), it.query.len()))
         });
@@ -205,8 +218,6 @@ pub(crate) struct Site {
     pub(crate) guards: Vec<Rule>,
     /// Gets the remaining requests, in place of the Ingresses for wider hosts.
     pub(crate) fallback: Option<Rule>,
-    /// The part of [`Ingresses::hostless`] that may get this host's requests.
-    pub(crate) hostless: Option<Arc<Site>>,
 }
 
 impl Site {
@@ -225,8 +236,11 @@ pub(crate) struct Ingresses {
     pub(crate) sites: Hosts<Site>,
     /// The rules without a host, and as their fallback the default backend of last resort.
     pub(crate) hostless: Site,
+    /// The part of `hostless` that may get the requests for a host of these namespaces.
+    pub(crate) hostless_of: FxHashMap<Namespaces, Site>,
     pub(crate) default_backends: Hosts<Vec<Rule>>,
-    pub(crate) certificates: Hosts<Vec<Arc<Identity>>>,
+    /// Each with the namespace of its Ingress.
+    pub(crate) certificates: Hosts<Vec<(String, Arc<Identity>)>>,
 }
 
 /// What a listener does with a connection.
@@ -244,7 +258,7 @@ pub(crate) enum Mode {
 pub(crate) struct Listener {
     /// `None` if it only reserves its hostname.
     pub(crate) mode: Option<Mode>,
-    pub(crate) rules: Hosts<Vec<Rule>>,
+    pub(crate) rules: Hosts<Vec<RouteRule>>,
     pub(crate) certificates: Vec<Arc<Identity>>,
 }
 
@@ -257,6 +271,7 @@ pub(crate) struct Table {
     pub(crate) public_port: Option<u16>,
     pub(crate) ingresses: Arc<Ingresses>,
     pub(crate) listeners: Hosts<Listener>,
+    pub(crate) holders: Arc<Holders>,
 }
 
 fn first_match<'t>(rules: impl IntoIterator<Item = &'t Vec<Rule>>, path: &str, request: &Parts) -> Option<&'t Rule> {
@@ -268,12 +283,19 @@ impl Table {
         self.listeners.all(host, Wildcard::AnyLabels).next()
     }
 
+    /// The first rule of a listener that may get the host's requests, and that `matches`.
+    fn route_rule<'t>(&self, listener: &'t Listener, host: &str, matches: impl Fn(&Rule) -> bool) -> Option<&'t Rule> {
+        let mut rules = listener.rules.all(host, Wildcard::AnyLabels).flatten().filter(|it| matches(&it.rule));
+        let found = rules.find(|it| it.guest.as_ref().is_none_or(|namespace| self.holders.admit(host, namespace)));
+        found.map(|it| &it.rule)
+    }
+
     /// The mode and the rule for a server name, if it belongs to a listener for TLSRoutes.
     pub(crate) fn relay(&self, name: &str) -> Option<(Mode, Option<&Rule>)> {
         let listener =
             self.listener(name).filter(|_| self.ingresses.sites.named(name, Wildcard::OneLabel).next().is_none())?;
         let mode = listener.mode.filter(|mode| *mode != Mode::Http)?;
-        Some((mode, listener.rules.all(name, Wildcard::AnyLabels).flatten().next()))
+        Some((mode, self.route_rule(listener, name, |_| true)))
     }
 
     /// The rule for a request. `host` and `server_name`, which is from the TLS handshake, are lowercase and have no port.
@@ -321,11 +343,11 @@ impl Table {
             if !server_name.is_none_or(is_same) {
                 return Err(StatusCode::MISDIRECTED_REQUEST);
             }
-            if let Some(rule) = first_match(listener.rules.all(host, Wildcard::AnyLabels), path, request) {
+            if let Some(rule) = self.route_rule(listener, host, |rule| rule.matcher.matches(path, request)) {
                 return Ok(rule);
             }
         }
-        let own = self.ingresses.sites.named(host, Wildcard::OneLabel).find_map(|site| site.hostless.as_deref());
+        let own = self.holders.of(host).next().and_then(|namespaces| self.ingresses.hostless_of.get(namespaces));
         let hostless = own.unwrap_or(&self.ingresses.hostless);
         let defaults = self.ingresses.default_backends.named(host, Wildcard::OneLabel);
         let rule = fallback.or_else(|| hostless.find(path, request)).or_else(|| first_match(defaults, path, request));
@@ -335,7 +357,12 @@ impl Table {
     /// The certificates that are configured for a server name, by precedence.
     pub(crate) fn certificates(&self, name: &str) -> impl Iterator<Item = &Arc<Identity>> {
         let of_ingresses = &self.ingresses.certificates;
-        let of_listener = self.listener(name).map(|listener| &listener.certificates);
-        of_ingresses.named(name, Wildcard::OneLabel).chain(of_listener).chain(&of_ingresses.any).flatten()
+        let named = move || of_ingresses.named(name, Wildcard::OneLabel).flatten();
+        let is_holder = move |namespace: &String| self.holders.of(name).any(|all| all.contains(namespace));
+        let own = named().filter(move |(namespace, _)| is_holder(namespace));
+        let of_listener = self.listener(name).into_iter().flat_map(|listener| &listener.certificates);
+        let others = named().chain(of_ingresses.any.iter().flatten());
+        let others = others.filter(move |(namespace, _)| self.holders.admit(name, namespace));
+        own.map(|(_, identity)| identity).chain(of_listener).chain(others.map(|(_, identity)| identity))
     }
 }

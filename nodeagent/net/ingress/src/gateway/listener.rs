@@ -10,6 +10,7 @@ use super::objects::{Address, GatewaySpec, ListenerSpec, Parsed, RouteKind};
 use super::status::Condition;
 use super::{GROUP, Grants};
 use crate::certificate::Identity;
+use crate::holders::is_holdable;
 use crate::plan::Compiler;
 use crate::table::{Mode, Table};
 
@@ -35,6 +36,25 @@ pub(super) struct Listener {
     /// Whether it is served on every node. A node may still have the last good certificate of a broken Secret.
     pub(super) is_valid: bool,
     pub(super) attached_routes: usize,
+}
+
+impl Listener {
+    /// Its hostname, if that gives a right to its hosts. A wildcard for all namespaces is there to be divided among them.
+    pub(super) fn held(&self) -> Option<&str> {
+        let ListenerSpec { hostname, allowed_routes, .. } = &self.spec;
+        let is_shared = allowed_routes.namespaces.from == "All" && hostname.starts_with('*');
+        (is_holdable(hostname) && !is_shared).then_some(hostname)
+    }
+}
+
+impl Gateway {
+    /// Records that a hostname on a listener's port belongs to `namespace`, and to this Gateway's. The listener need not be served.
+    pub(super) fn hold(&self, compiler: &mut Compiler<'_>, listener: &Listener, hostname: &str, namespace: &str) {
+        if let Some(port) = self.placement.local_port(listener.spec.port) {
+            let namespaces = [namespace, self.object.namespace()].map(str::to_owned);
+            compiler.holders(port).of_gateways.entry(hostname).extend(namespaces);
+        }
+    }
 }
 
 pub(super) fn unsupported(spec: &GatewaySpec) -> Option<Condition> {
@@ -66,6 +86,9 @@ pub(super) fn compile(
     }
     for spec in spec.listeners {
         let listener = compile_listener(compiler, grants, &mut gateway, spec);
+        if let Some(hostname) = listener.held() {
+            gateway.hold(compiler, &listener, hostname, gateway.object.namespace());
+        }
         gateway.listeners.push(listener);
     }
     let (valid, invalid): (Vec<_>, Vec<_>) = gateway.listeners.iter().partition(|listener| listener.accepted.is_true);

@@ -158,7 +158,7 @@ fn parse_all<T: serde::de::DeserializeOwned>(compiler: &mut Compiler<'_>, inform
     oldest_first(informer.lister().list(), |object| object).into_iter().filter_map(parse).collect()
 }
 
-/// Adds our Gateways and their routes to the plan, which already has the Ingresses.
+/// Adds our Gateways and their routes to the plan, which already has the Ingresses' ports.
 pub(crate) fn compile(compiler: &mut Compiler<'_>, informers: &Informers) -> Outcome {
     let (mut outcome, mut classes) = (Outcome::default(), HashSet::new());
     for Parsed { object, spec } in parse_all::<ClassSpec>(compiler, &informers.classes) {

@@ -1,6 +1,7 @@
 //! Attaches a route to the listeners that its parent references select and that allow it.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use fairlead_api::json;
 use fairlead_api::selector::Labels;
@@ -13,8 +14,9 @@ use super::listener::{Gateway, Listener};
 use super::objects::{Parsed, Reference, RouteKind, RouteSpec};
 use super::status::{Condition, Outcome};
 use super::{GROUP, Grants, rule};
+use crate::holders::is_holdable;
 use crate::plan::Compiler;
-use crate::table::Mode;
+use crate::table::{Mode, RouteRule};
 
 /// A route's conditions for one of its parent references.
 pub(super) type Parent = (Reference, Vec<Condition>);
@@ -115,15 +117,26 @@ pub(super) fn attach(
         }
         parents.push((reference.clone(), conditions));
     }
-    for (gateway, listener) in attached {
+    let namespace: Arc<str> = route.object.namespace().into();
+    for &(gateway, listener) in &attached {
         let listener = &mut gateways[gateway].listeners[listener];
         listener.attached_routes += usize::from(compiled.has_valid_rule);
         if let Some(table) = listener.local_port.and_then(|port| compiler.plan.tables.get_mut(&port)) {
             let terminated = (listener.mode == Mode::Terminate).then(|| compile(Mode::Terminate));
             let rules = &mut table.listeners.entry(&listener.spec.hostname).rules;
             for hostname in hostnames.iter().filter(|name| overlap(name, &listener.spec.hostname)) {
-                rules.entry(hostname).extend(terminated.as_ref().unwrap_or(&compiled).rules.iter().cloned());
+                let guest = (!is_holdable(hostname)).then(|| namespace.clone());
+                let own = terminated.as_ref().unwrap_or(&compiled).rules.iter();
+                rules.entry(hostname).extend(own.map(|rule| RouteRule { rule: rule.clone(), guest: guest.clone() }));
             }
+        }
+    }
+    for (gateway, listener) in attached {
+        let (gateway, listener) = (&gateways[gateway], &gateways[gateway].listeners[listener]);
+        let names = hostnames.iter().filter(|name| overlap(name, &listener.spec.hostname));
+        // A route without a hostname of its own has its listener's.
+        for hostname in names.filter_map(|name| if is_holdable(name) { Some(name.as_str()) } else { listener.held() }) {
+            gateway.hold(compiler, listener, hostname, &namespace);
         }
     }
     parents
