@@ -20,7 +20,7 @@ const SEND_QUEUE: usize = 8;
 /// Pieces that may wait for the reader of one stream.
 const RECEIVE_QUEUE: usize = 4;
 /// A silent connection is pinged this often. That keeps load balancers from closing it, and finds a dead peer while reading is blocked.
-const PING_PERIOD: Duration = Duration::from_secs(15);
+pub(crate) const PING_PERIOD: Duration = Duration::from_secs(15);
 /// How long the peer has to read what remains. Closing a socket that still receives data resets it, which discards unread output.
 pub(crate) const LINGER: Duration = Duration::from_secs(300);
 /// How long work may go on once the peer has left, so that input which it sent just before is still processed.
@@ -48,10 +48,15 @@ pub(crate) struct Outbox(mpsc::UnboundedReceiver<Queued>);
 
 impl Outbox {
     pub(crate) async fn next(&mut self) -> Frame {
-        match timeout(PING_PERIOD, self.0.recv()).await {
-            Ok(queued) => queued.map_or(Frame::Close, |(frame, _permit)| frame),
+        match timeout(PING_PERIOD, self.next_queued()).await {
+            Ok(frame) => frame,
             Err(_) => Frame::Ping,
         }
+    }
+
+    /// Like [`Outbox::next`], without pings of its own.
+    pub(crate) async fn next_queued(&mut self) -> Frame {
+        self.0.recv().await.map_or(Frame::Close, |(frame, _permit)| frame)
     }
 }
 

@@ -70,6 +70,48 @@ async fn spdy_carries_a_megabyte_both_ways_and_the_exit_code() {
     assert!(received == input);
 }
 
+/// Runs a command that writes `bytes` and exits with 7 after `seconds`, and reads its output after 100 s. Returns when, in seconds,
+/// the client has sent something.
+async fn client_frames(bytes: usize, seconds: u64) -> Vec<u64> {
+    let server =
+        serve(&command::request_headers(), Options { stdout: true, ..Options::default() }, move |streams| async move {
+            streams.stdout.unwrap().write_all(&vec![0; bytes]).await.unwrap();
+            sleep(Duration::from_secs(seconds)).await;
+            Ok(7)
+        });
+    let ((io, relay), (stdout, mut output), start) = (duplex(4096), duplex(1000), Instant::now());
+    let ((mut from_client, mut to_client), (mut from_server, mut to_server)) =
+        (tokio::io::split(relay), tokio::io::split(server));
+    fairlead_task::spawn(async move { tokio::io::copy(&mut from_server, &mut to_client).await });
+    let upward = async {
+        let (mut times, mut buffer) = (Vec::new(), [0; 4096]);
+        while let Ok(length @ 1..) = from_client.read(&mut buffer).await {
+            times.push(start.elapsed().as_secs());
+            to_server.write_all(&buffer[..length]).await.unwrap();
+        }
+        times.dedup();
+        times
+    };
+    let read_late = async {
+        sleep(Duration::from_secs(100)).await;
+        output.read_to_end(&mut Vec::new()).await.unwrap()
+    };
+    let streams = Streams { stdout: Some(Box::new(stdout)), ..Streams::default() };
+    let (outcome, received, times) = tokio::join!(command::run(io, streams), read_late, upward);
+    assert_eq!((outcome, received), (Ok(7), bytes));
+    times
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_sends_nothing_unasked_while_output_or_the_status_is_on_its_way() {
+    assert_eq!(client_frames(1_000_000, 1).await, [0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_keeps_a_silent_command_alive() {
+    assert_eq!(client_frames(0, 40).await, [0, 15, 30]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_server_keeps_its_side_of_stdin_open_until_the_command_ends() {
     let io = serve(&command::request_headers(), Options { stdin: true, ..Options::default() }, |_streams| async {

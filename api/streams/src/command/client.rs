@@ -38,23 +38,22 @@ async fn open(session: &mut Session, stream_type: &str, is_wanted: bool) -> io::
 }
 
 async fn exchange(mut session: Session, streams: Streams) -> io::Result<Outcome> {
-    let error = open(&mut session, "error", true).await?;
-    let stdin = open(&mut session, "stdin", streams.stdin.is_some()).await?;
-    let stdout = open(&mut session, "stdout", streams.stdout.is_some()).await?;
-    let stderr = open(&mut session, "stderr", streams.stderr.is_some() && streams.resize.is_none()).await?;
-    let resize = open(&mut session, "resize", streams.resize.is_some()).await?;
+    // All streams are kept until the end. Dropping one sends frames, which the server may answer by discarding its last output.
+    let mut error = open(&mut session, "error", true).await?;
+    let mut stdin = open(&mut session, "stdin", streams.stdin.is_some()).await?;
+    let mut stdout = open(&mut session, "stdout", streams.stdout.is_some()).await?;
+    let mut stderr = open(&mut session, "stderr", streams.stderr.is_some() && streams.resize.is_none()).await?;
+    let mut resize = open(&mut session, "resize", streams.resize.is_some()).await?;
 
     let input = async {
-        if let (Some(mut from), Some(mut to)) = (streams.stdin, stdin) {
+        if let (Some(mut from), Some(to)) = (streams.stdin, &mut stdin) {
             // A process may exit without reading its input.
             drop(tokio::io::copy(&mut from, &mut to.writer).await);
             drop(to.writer.shutdown().await);
-            // Dropping the stream would reset it, and the server could discard input that the process has not read yet.
-            std::future::pending::<()>().await;
         }
     };
     let sizes = async {
-        if let (Some(mut from), Some(mut to)) = (streams.resize, resize) {
+        if let (Some(mut from), Some(to)) = (streams.resize, &mut resize) {
             while let Some(size) = from.next().await {
                 drop(to.writer.write_all(encode_size(size).as_bytes()).await);
             }
@@ -62,18 +61,19 @@ async fn exchange(mut session: Session, streams: Streams) -> io::Result<Outcome>
     };
     let status = async {
         let mut message = Vec::new();
-        if let Some(mut error) = error {
+        if let Some(error) = &mut error {
             tokio::io::AsyncReadExt::take(&mut error.reader, STATUS_MAX).read_to_end(&mut message).await?;
         }
         Ok(decode_outcome(&message))
     };
-    let output = async { tokio::try_join!(status, copy(stdout, streams.stdout), copy(stderr, streams.stderr)) };
+    let (stdout, stderr) = (copy(stdout.as_mut(), streams.stdout), copy(stderr.as_mut(), streams.stderr));
+    let output = async { tokio::try_join!(status, stdout, stderr) };
     let (outcome, (), ()) = alongside(output, futures::future::join(input, sizes)).await?;
     Ok(outcome)
 }
 
-async fn copy(from: Option<Duplex>, to: Option<Box<dyn AsyncWrite + Send + Unpin>>) -> io::Result<()> {
-    if let (Some(mut from), Some(mut to)) = (from, to) {
+async fn copy(from: Option<&mut Duplex>, to: Option<Box<dyn AsyncWrite + Send + Unpin>>) -> io::Result<()> {
+    if let (Some(from), Some(mut to)) = (from, to) {
         while let Some(piece) = from.reader.next().await {
             to.write_all(&piece).await?;
             to.flush().await?;

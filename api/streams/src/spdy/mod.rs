@@ -1,6 +1,9 @@
 //! SPDY/3.1 as Kubernetes uses it: clients open streams, servers accept them, and either side half-closes or resets them.
 //!
 //! Settings, priorities and window updates are ignored, because the Go implementation neither sends nor honours them.
+//!
+//! A client pings only while it has nothing to read. A Go server closes its socket as soon as it has written everything, and a frame
+//! that arrives after that makes its kernel discard what is still unsent.
 
 mod dictionary;
 mod headers;
@@ -12,12 +15,15 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use futures::future::{BoxFuture, FutureExt as _};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
+use tokio::io::{
+    AsyncBufRead, AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
+};
 use tokio::sync::{Semaphore, mpsc};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::Io;
-use crate::link::{CHUNK, Duplex, Frame, Link, Outbox};
+use crate::link::{CHUNK, Duplex, Frame, Link, Outbox, PING_PERIOD};
 use headers::{Decoder, Encoder, Headers};
 
 /// Streams that may be open on one connection. A forwarded TCP connection takes two.
@@ -176,8 +182,18 @@ struct Receiver<'a> {
 }
 
 impl Receiver<'_> {
-    async fn run(mut self, mut input: impl AsyncRead + Unpin) -> io::Result<()> {
+    async fn run(mut self, mut input: impl AsyncBufRead + Unpin) -> io::Result<()> {
         loop {
+            if self.role == Role::Client {
+                let Ok(filled) = timeout(PING_PERIOD, input.fill_buf()).await else {
+                    // A full queue shows that the peer does not read, which no further ping would change.
+                    if let Ok(permit) = Arc::clone(&self.responses).try_acquire_owned() {
+                        self.streams.link.send(Frame::Ping, Some(permit));
+                    }
+                    continue;
+                };
+                filled?;
+            }
             let first = match input.read_u32().await {
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
                 first => first?,
@@ -286,7 +302,8 @@ async fn send(mut output: impl AsyncWrite + Unpin, mut outbox: Outbox, role: Rol
     let control = |kind: u16, payload: &[&[u8]]| encode(CONTROL | VERSION << 16 | u32::from(kind), 0, payload);
     let mut encoder = Encoder::new()?;
     loop {
-        let bytes = match outbox.next().await {
+        let frame = if role == Role::Client { outbox.next_queued().await } else { outbox.next().await };
+        let bytes = match frame {
             Frame::Data(id, data) => encode(id, 0, &[&data]),
             Frame::Finish(id) => encode(id, FLAG_FIN, &[]),
             Frame::Open(id, headers) => control(SYN_STREAM, &[&id.to_be_bytes(), &[0; 6], &encoder.encode(&headers)?]),
