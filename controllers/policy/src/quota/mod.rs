@@ -1,25 +1,28 @@
 //! The ResourceQuota controller: keeps `status.hard` and `status.used` up to date.
 //!
-//! Admission charges an object before it is stored, so a count from a cache can miss it. Usage is therefore lowered only when
-//! something was released, and at the periodic recount. A new object can only raise it, which repairs such a miss.
+//! Admission charges an object before it is stored, so a count can miss it. Usage is therefore lowered only by what was released. It
+//! is replaced by the count only once admission has charged nothing for as long as a request may take, and the cache lacks no object.
 
+mod ledger;
 mod monitors;
 mod plan;
 mod scopes;
 mod usage;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_client::cache::Key;
+use fairlead_client::cache::{Informer, Key};
 use fairlead_client::clock::Clock;
 use fairlead_client::controller::{Context, Error, Next, Reconciler, Writer};
+use fairlead_client::rest::{self, ListOptions};
 use fairlead_client::typed::{Delta, Lister};
 use fairlead_typed::core_v1::ResourceQuota;
 
 use crate::Settings;
+use ledger::SETTLED_AFTER;
 use monitors::Monitors;
 
 /// How long one reconcile waits for new informers. One that cannot list must not hold up the quota's other resources.
@@ -71,7 +74,10 @@ impl Reconciler for Quotas {
     type Key = Task;
 
     async fn reconcile(&self, task: &Task, writer: &Writer) -> Result<Next, Error> {
-        let Some(quota) = self.quotas.get(&task.quota) else { return Ok(Next::Done) };
+        let Some(quota) = self.quotas.get(&task.quota) else {
+            self.monitors.forget(&task.quota);
+            return Ok(Next::Done);
+        };
         let resources = plan::resources(&quota);
         let (mut informers, mut failure) = (Vec::new(), None);
         for resource in &resources {
@@ -81,21 +87,67 @@ impl Reconciler for Quotas {
             }
         }
         let (mut objects, deadline) = (BTreeMap::new(), tokio::time::Instant::now() + SYNC_WAIT);
-        for (resource, informer) in informers {
+        // It is taken before the caches are read, so that they no longer have what it has.
+        let (released, mut settles_in) = self.monitors.ledger(&task.quota, |ledger| {
+            (
+                if task.may_lower { std::mem::take(&mut ledger.released) } else { Default::default() },
+                ledger.settles_in(&quota),
+            )
+        });
+        for (resource, informer) in &informers {
             if tokio::time::timeout_at(deadline, informer.synced()).await.is_ok() {
-                objects.insert(resource, informer.lister().within(quota.namespace()));
+                objects.insert(*resource, informer.lister().within(quota.namespace()));
             }
         }
-        if let Some(status) = plan::status(&quota, &objects, task.may_lower, self.clock.now()) {
-            writer.update_status(&quota.to_mut().with_status(status)).await?;
+        let now = self.clock.now();
+        let mut status = plan::status(&quota, &objects, Some(&released), now);
+        let recounted = (task.may_lower && settles_in.is_zero()).then(|| plan::status(&quota, &objects, None, now));
+        let mut is_recount = false;
+        if let Some(recounted) = recounted.filter(|recounted| *recounted != status) {
+            match lack_nothing(&informers, quota.namespace()).await? {
+                true => (status, is_recount) = (recounted, true),
+                false => settles_in = SETTLED_AFTER,
+            }
+        }
+        if let Some(status) = status {
+            let written = writer.update_status(&quota.to_mut().with_status(status)).await;
+            self.monitors.ledger(&task.quota, |ledger| match &written {
+                Ok(written) => {
+                    ledger.wrote(written);
+                    if is_recount {
+                        // The count may have left out what was noted since.
+                        (ledger.released, ledger.recounted) = (Default::default(), Some(now));
+                    }
+                }
+                // After any other error it may have been subtracted.
+                Err(error) if error.is_conflict() => {
+                    released.into_iter().for_each(|(name, amount)| usage::add(&mut ledger.released, name, amount));
+                }
+                Err(_) => {}
+            });
+            written?;
         }
         match failure {
             Some(error) => Err(error.into()),
             None if objects.len() < resources.len() => Ok(Next::After(UNKNOWN_RETRY)),
+            None if task.may_lower && !settles_in.is_zero() => Ok(Next::After(settles_in)),
             None if !task.may_lower || self.sync_period.is_zero() => Ok(Next::Done),
             None => Ok(Next::After(self.sync_period)),
         }
     }
+}
+
+/// Whether the caches have every object that the apiserver has in a namespace.
+async fn lack_nothing(informers: &[(&str, Informer)], namespace: &str) -> Result<bool, rest::Error> {
+    for (_, informer) in informers.iter().filter(|(_, informer)| informer.is_synced()) {
+        let cached = informer.lister().within(namespace);
+        let cached: HashSet<_> = cached.iter().map(|object| object.uid()).collect();
+        let live = informer.api().clone().within(namespace).metadata().list(&ListOptions::default()).await?;
+        if live.items.iter().any(|object| !cached.contains(object.uid())) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 #[cfg(test)]

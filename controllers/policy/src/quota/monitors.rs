@@ -1,7 +1,7 @@
 //! Informers for the resources that quotas limit. One runs only while a quota names its resource.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fairlead_api::object::Object;
@@ -16,6 +16,7 @@ use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{PersistentVolumeClaim, Pod, ResourceQuota, Service};
 use tokio_util::sync::DropGuard;
 
+use super::ledger::Ledger;
 use super::{Task, plan, scopes, usage};
 use crate::catalog::{Catalog, FOUND_FOR};
 
@@ -34,6 +35,13 @@ pub(super) struct Monitors {
     quotas: Lister<ResourceQuota>,
     queue: Queue<Task>,
     running: Mutex<HashMap<String, Monitor>>,
+    ledgers: Arc<Ledgers>,
+}
+
+type Ledgers = Mutex<HashMap<Key, Ledger>>;
+
+fn lock(ledgers: &Ledgers) -> MutexGuard<'_, HashMap<Key, Ledger>> {
+    ledgers.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The resource named `plural.group`, if quotas can count it.
@@ -71,7 +79,16 @@ fn changes_usage(resource: &str, old: &Object, new: &Object) -> bool {
 
 impl Monitors {
     pub(super) fn new(context: Context, quotas: Lister<ResourceQuota>, queue: Queue<Task>) -> Monitors {
-        Monitors { catalog: Catalog::new(context.client()), context, quotas, queue, running: Mutex::default() }
+        let (running, ledgers) = Default::default();
+        Monitors { catalog: Catalog::new(context.client()), context, quotas, queue, running, ledgers }
+    }
+
+    pub(super) fn ledger<T>(&self, quota: &Key, with: impl FnOnce(&mut Ledger) -> T) -> T {
+        with(lock(&self.ledgers).entry(quota.clone()).or_default())
+    }
+
+    pub(super) fn forget(&self, quota: &Key) {
+        lock(&self.ledgers).remove(quota);
     }
 
     fn running(&self) -> MutexGuard<'_, HashMap<String, Monitor>> {
@@ -99,19 +116,22 @@ impl Monitors {
             informer
         };
         let (mut changes, quotas, queue) = (informer.every_change(), self.quotas.clone(), self.queue.clone());
-        let name = name.to_owned();
+        let (name, ledgers) = (name.to_owned(), Arc::clone(&self.ledgers));
         fairlead_task::spawn(stop.clone().run_until_cancelled_owned(async move {
             while let Some(delta) = changes.next().await {
                 let (released, delay) = match &delta {
                     Delta::Added(_) => (None, CHARGE_DELAY),
                     Delta::Updated { old, new } if !changes_usage(&name, old, new) => continue,
-                    Delta::Updated { old, .. } => (Some(old), RELEASE_DELAY),
-                    _ => (Some(delta.object()), RELEASE_DELAY),
+                    Delta::Updated { old, new } => (Some((old, Some(&**new))), RELEASE_DELAY),
+                    _ => (Some((delta.object(), None)), RELEASE_DELAY),
                 };
                 for quota in quotas.within(delta.object().namespace()) {
                     if plan::resources(&quota).contains(name.as_str()) {
-                        let may_lower = released.is_some_and(|object| scopes::cover(quota.spec(), &name, object));
-                        let task = Task { quota: Key::of(&quota), may_lower };
+                        let released = released.filter(|(old, _)| scopes::cover(quota.spec(), &name, old));
+                        let task = Task { quota: Key::of(&quota), may_lower: released.is_some() };
+                        if let Some((old, new)) = released {
+                            lock(&ledgers).entry(task.quota.clone()).or_default().release(&quota, &name, old, new);
+                        }
                         Trigger::scope(delta.trigger(), || queue.add_after(task, delay));
                     }
                 }
@@ -161,8 +181,6 @@ impl Monitors {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use fairlead_harness::{Cluster, parse};
 
     use super::*;

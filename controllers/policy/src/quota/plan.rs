@@ -17,11 +17,11 @@ pub(super) fn resources(quota: &ResourceQuota) -> BTreeSet<&str> {
 
 /// The new status, or `None` if the old one is right.
 ///
-/// A name whose resource is not in `objects` keeps its usage, or stays without one, which makes admission reject its objects.
+/// With `released`, usage falls by no more than that. A name whose resource is not in `objects` keeps its usage, or stays without one, which makes admission reject its objects.
 pub(super) fn status(
     quota: &ResourceQuota,
     objects: &BTreeMap<&str, Vec<Arc<Object>>>,
-    may_lower: bool,
+    released: Option<&Amounts>,
     now: Instant,
 ) -> Option<ResourceQuotaStatus> {
     let (hard, old) = (quota.spec().hard(), quota.status());
@@ -38,8 +38,10 @@ pub(super) fn status(
     let used = hard.iter().filter_map(|(name, _)| {
         let is_known = usage::resource_of(name).is_some_and(|resource| objects.contains_key(resource));
         let new = is_known.then(|| counted.get(name).cloned().unwrap_or_else(|| usage::count(0)));
-        let kept = old.used().get(name).filter(|old| new.as_ref().is_none_or(|new| !may_lower && new < old));
-        Some((name, kept.or(new)?))
+        let old = old.used().get(name);
+        let left = old.as_ref().zip(released).map(|(old, all)| all.get(name).map_or(old.clone(), |it| old.minus(it)));
+        let used = new.map(|new| left.filter(|left| *left > new).unwrap_or(new));
+        Some((name, used.or(old)?))
     });
     let new = ResourceQuotaStatus::default().with_hard(hard.iter()).with_used(used);
     let is_same = new.hard().iter().eq(old.hard().iter()) && new.used().iter().eq(old.used().iter());

@@ -105,23 +105,26 @@ async fn any_discovered_resource_is_counted_and_an_unreadable_one_holds_up_no_ot
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_charge_by_admission_survives_a_deletion_outside_the_scope() {
+async fn a_charge_by_admission_survives_deletions_until_its_request_has_ended() {
     let cluster = &Cluster::new();
     create_pod(cluster, "outside", "", "");
     create_pod(cluster, "inside", "", "activeDeadlineSeconds: 5");
     let _running = start(cluster, "hard: {pods: 5}, scopes: [Terminating]").await;
     cluster.edit_status::<ResourceQuota>("q", |quota| quota.status_mut().set_used([("pods", count(2))]));
-    for (pod, expected) in [("outside", "pods=2"), ("inside", "pods=0")] {
+    for (pod, expected) in [("outside", "pods=2"), ("inside", "pods=1")] {
         cluster.delete::<Pod>(pod);
         cluster.advance(4).await;
         assert_eq!(used(cluster), expected, "{pod}");
     }
+    cluster.advance(60).await;
+    assert_eq!(used(cluster), "pods=0");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_charge_by_admission_survives_other_creations_until_the_periodic_recount() {
     let cluster = &Cluster::new();
     let _running = start(cluster, "hard: {configmaps: 5}").await;
+    cluster.advance(60).await;
     cluster.edit_status::<ResourceQuota>("q", |quota| quota.status_mut().set_used([("configmaps", count(2))]));
     cluster.create(ConfigMap::named("default", "a"));
     cluster.advance(200).await;
@@ -131,4 +134,18 @@ async fn a_charge_by_admission_survives_other_creations_until_the_periodic_recou
     cluster.delete::<ConfigMap>("a");
     cluster.advance(1).await;
     assert_eq!(used(cluster), "configmaps=0");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_periodic_recount_keeps_a_charge_that_is_in_flight_and_a_short_life_is_released_at_once() {
+    let cluster = &Cluster::new();
+    let _running = start(cluster, "hard: {configmaps: 5}").await;
+    cluster.advance(350).await;
+    cluster.edit_status::<ResourceQuota>("q", |quota| quota.status_mut().set_used([("configmaps", count(2))]));
+    cluster.advance(30).await;
+    assert_eq!(used(cluster), "configmaps=2");
+    cluster.create(ConfigMap::named("default", "a"));
+    cluster.delete::<ConfigMap>("a");
+    cluster.advance(1).await;
+    assert_eq!(used(cluster), "configmaps=1");
 }
