@@ -71,6 +71,16 @@ impl Page {
         self.end_at(other.next);
     }
 
+    /// Adds the page that follows this one. A gap that both have counts once.
+    pub fn append(&mut self, mut older: Page) {
+        let is_same =
+            |old: &Gap, new: &Gap| (&old.apiserver, old.reason, old.since) == (&new.apiserver, new.reason, new.since);
+        older.gaps.retain(|new| !self.gaps.iter().any(|old| is_same(old, new)));
+        self.entries.extend(older.entries);
+        self.gaps.extend(older.gaps);
+        self.next = older.next;
+    }
+
     /// Keeps the newest `limit` entries, and any at the same position as the last of them. 0 keeps all.
     pub fn truncate(&mut self, limit: usize) {
         if (1..self.entries.len()).contains(&limit) {

@@ -7,9 +7,9 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fairlead_api::object::Object;
 use fairlead_client::rest::{Client, DeleteOptions, ListOptions};
 use fairlead_client::typed::Api;
-use fairlead_nodeagent::NODE_KEY;
 use fairlead_typed::core_v1::{ConfigMap, Namespace, Node, Secret};
 use fairlead_typed::rbac_v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject};
+use fairlead_typed::well_known::NODE_KEY;
 use fairlead_typed::{Bytes, Kind as _, ResourceKind};
 use serde_json::json;
 

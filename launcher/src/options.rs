@@ -157,7 +157,7 @@ pub struct ServerOptions {
     /// Directory on each node for the data of local claims [default: volumes in its data directory].
     #[arg(long, value_name = "DIR")]
     pub(crate) default_local_storage_path: Option<String>,
-    /// Addresses for LoadBalancer Services: CIDRs or FIRST-LAST ranges, separated by commas. Give all servers the same.
+    /// Addresses for LoadBalancer Services: CIDRs or FIRST-LAST ranges, separated by commas. It holds for all servers.
     #[arg(long, value_name = "RANGES")]
     pub(crate) load_balancer_pool: Option<String>,
     /// Lifetime of the certificates that this server issues. Its own are renewed when a third is left.

@@ -1,7 +1,7 @@
 //! `fairlead server`: creates or joins a cluster once, and then runs the control plane and a node.
 
 use std::cell::{Cell, RefCell};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use fairlead_assembly::Component;
@@ -18,6 +18,7 @@ use crate::datastore::{self, Datastore};
 use crate::error::{During as _, Error, Result, repeat, retry};
 use crate::flags::{self, NODE_IDENTITY, Node};
 use crate::host::{APISERVER_PORT, LOOPBACK, https};
+use crate::load_balancers::LoadBalancers;
 use crate::options::{Part, ServerOptions, variable};
 use crate::publication::Publication;
 use crate::rotation::{HandoverKey, Keyring};
@@ -29,8 +30,8 @@ use crate::supervisor::{GiveUp, Supervisor};
 use crate::token::Role;
 use crate::trust::{self, Authorities};
 use crate::{
-    approver, archive, archive_health, clock, encryption, join, manifests, membership, objects, pool_notice,
-    removed_servers, restore,
+    approver, archive, archive_health, clock, encryption, join, manifests, membership, objects, removed_servers,
+    restore,
 };
 
 /// A node that has run before then starts without this server's control plane.
@@ -109,18 +110,14 @@ async fn start_store(
 }
 
 pub(crate) fn admin_client(data: &DataDir) -> Result<Client> {
-    admin_client_of(data, &format!("{LOOPBACK}:{APISERVER_PORT}"))
+    client(data, LOOPBACK, "admin")
 }
 
-/// `server` is a host and a port.
-pub(crate) fn admin_client_of(data: &DataDir, server: &str) -> Result<Client> {
-    let config = join::config_of_files(server, data, Some(("pki/admin.crt", "pki/admin.key")));
-    Client::new(config, rest::Options::default()).during("create a client")
-}
-
-fn local_client(data: &DataDir, certificate: &str, key: &str) -> Result<Client> {
-    let identity = Some((certificate, key));
-    let config = join::config_of_files(&format!("{LOOPBACK}:{APISERVER_PORT}"), data, identity);
+/// A client of the apiserver at `address`, with the certificate of this name in `pki`.
+pub(crate) fn client(data: &DataDir, address: IpAddr, name: &str) -> Result<Client> {
+    let (certificate, key) = (format!("pki/{name}.crt"), format!("pki/{name}.key"));
+    let server = SocketAddr::new(address, APISERVER_PORT).to_string();
+    let config = join::config_of_files(&server, data, Some((&certificate, &key)));
     Client::new(config, rest::Options::default()).during("create a client")
 }
 
@@ -186,7 +183,7 @@ async fn serve(
         let url = https(state.address, APISERVER_PORT);
         let publication = Publication::begin(&admin, secrets, &own, (&state.name, &url)).await?;
         let mut is_published = publication.covers_settings;
-        let scheduler = local_client(data, "pki/scheduler.crt", "pki/scheduler.key")?;
+        let scheduler = client(data, LOOPBACK, "scheduler")?;
         retry("the apiserver", Duration::MAX, async || objects::check_default_roles(&scheduler).await).await?;
         drop(scheduler);
         retry("the apiserver", Duration::MAX, async || Shared::fetch(data, &admin).await).await?;
@@ -211,9 +208,6 @@ async fn serve(
             true => supervisor.start(Component::Federation, flags::federation(data, options), give_up),
             false => supervisor.start(Component::Scheduler, flags::scheduler(data, options), give_up),
         }
-        if let Some(pool) = &options.load_balancer_pool {
-            supervisor.start(Component::Cloud, flags::cloud(data, secrets, Some(pool)), give_up);
-        }
         let network = async {
             if !secrets.is_hub {
                 while !runs(Part::Network) {
@@ -223,18 +217,7 @@ async fn serve(
             }
             std::future::pending().await
         };
-        let pool_notice = async {
-            if options.load_balancer_pool.is_none() && !secrets.is_hub {
-                let parts = [Part::Servicelb, Part::Proxy, Part::Network];
-                if (secrets.has_servicelb || options.servicelb) && parts.into_iter().all(runs) {
-                    pool_notice::wait_for_load_balancer(&admin).await;
-                    supervisor.start(Component::Cloud, flags::cloud(data, secrets, None), GiveUp::Never);
-                } else {
-                    pool_notice::run(&admin).await;
-                }
-            }
-            std::future::pending().await
-        };
+        let load_balancers = LoadBalancers { data, secrets, options, supervisor, admin: &admin, settings: &settings };
         let announce = async {
             if !options.disable_agent {
                 start_node(&settings.borrow());
@@ -269,7 +252,7 @@ async fn serve(
             never = crate::logs::run(data, &admin, &state.name, !options.disable_agent) => match never {},
             never = archive_health::follow(data, &admin, &state.name, state.address), if has_archive => match never {},
             result = network => result,
-            result = pool_notice => result,
+            Err(error) = load_balancers.follow(give_up), if !secrets.is_hub => Err(error),
             () = approver::run(&admin, options.certificate_lifetime) => Err(Error::permanent("the approver of the nodes' certificates has ended")),
         }
     };

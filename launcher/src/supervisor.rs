@@ -130,6 +130,13 @@ struct Running {
     task: AbortOnDropHandle<()>,
 }
 
+impl Running {
+    async fn stop(self) -> Result<()> {
+        self.stop.cancel();
+        self.task.await.during(format_args!("stop `fairlead {}`", self.command))
+    }
+}
+
 pub(crate) struct Supervisor {
     /// Resolved once, because the path of a running program is lost when an upgrade replaces the file.
     pub(crate) executable: PathBuf,
@@ -192,6 +199,15 @@ impl Supervisor {
         }
     }
 
+    /// Stops a component, if it runs.
+    pub(crate) async fn stop(&self, component: Component) -> Result<()> {
+        let running = self.running.borrow_mut().extract_if(.., |it| it.command == component.command()).next();
+        match running {
+            Some(running) => running.stop().await,
+            None => Ok(()),
+        }
+    }
+
     /// Runs `work` until it ends, a component fails for good, or `stop` is cancelled. Then stops all components.
     pub(crate) async fn run(&self, stop: &CancellationToken, work: impl Future<Output = Result<()>>) -> Result<()> {
         let mut failure = self.failure.subscribe();
@@ -204,8 +220,7 @@ impl Supervisor {
         // Otherwise in the reverse order of their start. The node's proxy has to see the apiserver leave its Service.
         all.sort_by_key(|it| (it.command != Component::Store.command(), it.command != Component::NodeAgent.command()));
         for running in all.into_iter().rev() {
-            running.stop.cancel();
-            running.task.await.during(format_args!("stop `fairlead {}`", running.command))?;
+            running.stop().await?;
         }
         result
     }

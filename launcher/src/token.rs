@@ -211,4 +211,16 @@ mod tests {
             ["9y4s55.1o1b17s2ddnofou5", "75xr76.rbjkra0q49wsd4ib"]
         );
     }
+
+    #[test]
+    fn a_token_file_may_begin_with_a_byte_order_mark() {
+        let (file, token) = (tempfile::NamedTempFile::new().unwrap(), Token::of_server(&ca(), &"5e".repeat(32)));
+        let marked = format!("\u{feff}{token}\r\n");
+        let utf16 = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [format!("{token}\n").into_bytes(), marked.into_bytes(), utf16] {
+            std::fs::write(&file, bytes).unwrap();
+            let read = Token::of_text(Role::Server, &crate::options::read_token(&file).unwrap()).unwrap();
+            assert_eq!(read.to_string(), token.to_string());
+        }
+    }
 }

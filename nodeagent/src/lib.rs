@@ -30,7 +30,7 @@ mod node;
 mod reset;
 
 pub use agent::Agent;
-pub use certificate::machine_key::{NODE_KEY, key_id, stored_key_id};
+pub use certificate::machine_key::{key_id, stored_key_id};
 pub use config::{Config, Request, parse, usage};
 pub use fairlead_runtime::{ArchiveFile, ArchiveImage, Embedded, busybox_files, probe, shim_main, write_archive};
 #[cfg(fuzzing)]

@@ -5,9 +5,9 @@
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation/validation.go` (`ValidateSecurityContext`, `validateWindowsHostProcessPod`).
 
 use async_trait::async_trait;
-use fairlead_api::field::Error;
 use fairlead_api::object::Object;
 use fairlead_api::status::Status;
+use fairlead_kinds::Errors;
 use fairlead_kinds::check::Cursor;
 
 use super::{Plugin, Review};
@@ -23,8 +23,8 @@ const CONTAINERS: [&str; 3] = ["containers", "initContainers", "ephemeralContain
 pub(super) struct DenyPrivileged;
 
 /// The errors of the pod spec in one of the review's objects; none if it has no pod spec.
-fn violations(review: &Review, object: Option<&Object>) -> Vec<Error> {
-    let Some(object) = object else { return Vec::new() };
+fn violations(review: &Review, object: Option<&Object>) -> Errors {
+    let Some(object) = object else { return Errors::new() };
     let spec = Cursor::field(object, "spec");
     match (&*review.resource_group, &*review.resource, &*review.subresource) {
         ("", "pods", "" | "ephemeralcontainers" | "resize") => check(&spec),
@@ -33,14 +33,14 @@ fn violations(review: &Review, object: Option<&Object>) -> Vec<Error> {
         | ("apps", "deployments" | "replicasets" | "daemonsets" | "statefulsets", "")
         | ("batch", "jobs", "") => check(&spec.get("template").get("spec")),
         ("batch", "cronjobs", "") => check(&spec.get("jobTemplate").get("spec").get("template").get("spec")),
-        _ => Vec::new(),
+        _ => Errors::new(),
     }
 }
 
-fn check(spec: &Cursor<'_>) -> Vec<Error> {
+fn check(spec: &Cursor<'_>) -> Errors {
     let host_process =
         |of: &Cursor<'_>| of.get("securityContext").get("windowsOptions").get("hostProcess").value().as_bool();
-    let (mut errors, mut has_host_process) = (Vec::new(), false);
+    let (mut errors, mut has_host_process) = (Errors::new(), false);
     for list in CONTAINERS {
         for container in spec.get(list).items() {
             let context = container.get("securityContext");
@@ -68,7 +68,7 @@ impl Plugin for DenyPrivileged {
         if review.is_of("apps", "statefulsets") && !violations(review, review.old.as_deref()).is_empty() {
             return Ok(());
         }
-        let errors = violations(review, review.object.as_ref());
+        let errors = violations(review, review.object.as_ref()).listed();
         if errors.is_empty() { Ok(()) } else { Err(Status::invalid(&review.kind, review.shown_name(), &errors)) }
     }
 }

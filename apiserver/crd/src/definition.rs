@@ -72,6 +72,16 @@ pub fn is_true(definition: &Object, condition: &str) -> bool {
     conditions::is_true(&status.get("conditions"), condition)
 }
 
+fn is_storage(version: &Map) -> bool {
+    version.get("storage") == Some(&Value::Bool(true))
+}
+
+/// The name of the version in which a definition's objects are stored.
+pub fn storage_version(definition: &Object) -> Option<String> {
+    let mut versions = definition.fields.map("spec")?.list("versions").iter().filter_map(Value::as_map);
+    Some(versions.find(|version| is_storage(version))?.text("name")?.to_owned())
+}
+
 fn webhook(spec: &Value) -> Option<Map> {
     let conversion = spec.at(&["conversion"])?.as_map()?;
     let webhook = || conversion.map("webhook").cloned().unwrap_or_default();
@@ -98,9 +108,8 @@ impl Definition {
             let successor = successor(&versions, version.text("name").unwrap_or_default());
             Arc::new(Version::new(version, &group, &names.kind, successor))
         };
-        let is_storage = |version: &&Map| version.get("storage") == Some(&Value::Bool(true));
         Some(Definition {
-            storage: versions.iter().position(is_storage)?,
+            storage: versions.iter().position(|version| is_storage(version))?,
             versions: versions.iter().map(made).collect(),
             is_namespaced: spec.at(&["scope"]).and_then(Value::as_str) == Some("Namespaced"),
             webhook: webhook(spec),

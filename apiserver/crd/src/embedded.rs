@@ -5,12 +5,13 @@
 use fairlead_api::field::{Error, Path};
 use fairlead_api::gvk::{GroupVersion, GroupVersionKind};
 use fairlead_api::object::{Map, Object, Value};
+use fairlead_kinds::Errors;
 use fairlead_kinds::check::{metadata, names};
 
 use crate::schema::{Others, Schema};
 
 /// Complains of resources within a value, and of the value itself if it is one.
-pub(crate) fn judge(path: &Path, value: &Value, schema: &Schema, errors: &mut Vec<Error>) {
+pub(crate) fn judge(path: &Path, value: &Value, schema: &Schema, errors: &mut Errors) {
     match value {
         Value::Map(fields) => {
             if schema.is_resource {
@@ -28,7 +29,7 @@ pub(crate) fn judge(path: &Path, value: &Value, schema: &Schema, errors: &mut Ve
 }
 
 /// Complains of resources within the fields alone.
-pub(crate) fn within(path: &Path, fields: &Map, schema: &Schema, errors: &mut Vec<Error>) {
+pub(crate) fn within(path: &Path, fields: &Map, schema: &Schema, errors: &mut Errors) {
     for (name, value) in fields.iter() {
         match (schema.properties.get(name), &schema.others) {
             (Some(property), _) => judge(&path.child(name), value, property, errors),
@@ -38,7 +39,7 @@ pub(crate) fn within(path: &Path, fields: &Map, schema: &Schema, errors: &mut Ve
     }
 }
 
-fn resource(path: &Path, fields: &Map, errors: &mut Vec<Error>) {
+fn resource(path: &Path, fields: &Map, errors: &mut Errors) {
     for name in ["apiVersion", "kind"] {
         let field = path.child(name);
         match fields.get(name) {
@@ -68,7 +69,7 @@ fn resource(path: &Path, fields: &Map, errors: &mut Vec<Error>) {
         object.set_name("fakename");
     }
     let is_namespaced = !object.namespace().is_empty();
-    for error in metadata::created(&object, is_namespaced, &names::path_segment) {
+    for error in metadata::created(&object, is_namespaced, &names::path_segment).listed() {
         errors.push(Error { field: path.child(&error.field).to_string(), ..error });
     }
 }

@@ -214,14 +214,14 @@ fn default(at: &Cursor<'_>, map: &Map, in_metadata: bool, errors: &mut Errors) {
     let mut own = Errors::new();
     embedded::judge(&path, &value, &schema, &mut own);
     if own.is_empty() {
-        own = validate::value(&path, &value, &schema, None);
+        own = validate::value(&path, &value, &schema, None).into();
     }
     if let Some(rules) = Rules::new(map, false).filter(|_| own.is_empty()) {
         let seen = Seen { new: &value, old: Some(&value), whole: None, pair: None, around: None };
-        own = rules.judge(&path, seen, &schema);
+        own = rules.judge(&path, seen, &schema).into();
         if own.is_empty() {
-            own = rules.judge(&path, Seen { old: None, ..seen }, &schema);
+            own = rules.judge(&path, Seen { old: None, ..seen }, &schema).into();
         }
     }
-    errors.append(&mut own);
+    errors.extend(own);
 }

@@ -28,7 +28,7 @@ mod strategy;
 mod validate;
 mod version;
 
-pub use definition::{Definition, Names, is_true};
+pub use definition::{Definition, Names, is_true, storage_version};
 pub use version::{Scale, Selectable, Version};
 
 #[cfg(test)]

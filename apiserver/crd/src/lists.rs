@@ -6,12 +6,13 @@ use std::collections::HashMap;
 
 use fairlead_api::field::{Error, Path};
 use fairlead_api::object::{Map, Value};
+use fairlead_kinds::Errors;
 
 use crate::correlate;
 use crate::schema::{List, Others, Schema};
 
 /// Complains of what is there twice.
-pub(crate) fn judge(path: &Path, value: &Value, schema: &Schema, errors: &mut Vec<Error>) {
+pub(crate) fn judge(path: &Path, value: &Value, schema: &Schema, errors: &mut Errors) {
     match value {
         Value::Map(fields) => {
             for (name, value) in fields.iter() {
@@ -51,7 +52,7 @@ fn repeated(all: &[Value]) -> Vec<usize> {
     (0..all.len()).filter(|at| second[*at]).collect()
 }
 
-fn keyed(path: &Path, elements: &[Value], keys: &[String], errors: &mut Vec<Error>) {
+fn keyed(path: &Path, elements: &[Value], keys: &[String], errors: &mut Errors) {
     if let Some(at) = elements.iter().position(|element| !matches!(element, Value::Map(_) | Value::Null)) {
         let said = "must be an object for an array of list-type map";
         errors.push(Error::invalid(&path.index(at), elements[at].clone(), said));

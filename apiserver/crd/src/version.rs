@@ -5,7 +5,7 @@ use fairlead_api::object::{Map, Object, Value};
 use fairlead_api::structured_merge::Types;
 use fairlead_api::table::Column;
 use fairlead_api::text::go_type;
-use fairlead_kinds::Cell;
+use fairlead_kinds::{Cell, Errors};
 
 use crate::columns::Columns;
 use crate::correlate::Pair;
@@ -155,10 +155,10 @@ impl Version {
     }
 
     /// What is wrong with an object, or with a change of `old`; with `status` alone if only that is written.
-    pub fn judge(&self, object: &Object, old: Option<&Object>, is_status: bool) -> Vec<Error> {
+    pub fn judge(&self, object: &Object, old: Option<&Object>, is_status: bool) -> Errors {
         let whole = Value::Map(object.fields.clone());
         let before = old.map(|old| Value::Map(old.fields.clone()));
-        let mut errors = match is_status {
+        let mut errors = Errors::from(match is_status {
             false => validate::resource(&whole, &self.schema, before.as_ref()),
             true => match (whole.at(&["status"]), self.schema.field("status")) {
                 (Some(status), Some(schema)) => {
@@ -167,13 +167,13 @@ impl Version {
                 }
                 _ => Vec::new(),
             },
-        };
+        });
         self.scaled(object, is_status, &mut errors);
         if !is_status {
             embedded::within(&Path::default(), &object.fields, &self.schema, &mut errors);
         }
         let listed = |value: &Value| {
-            let mut errors = Vec::new();
+            let mut errors = Errors::new();
             lists::judge(&Path::default(), value, &self.schema, &mut errors);
             errors
         };
@@ -194,7 +194,7 @@ impl Version {
         errors
     }
 
-    fn scaled(&self, object: &Object, is_status: bool, errors: &mut Vec<Error>) {
+    fn scaled(&self, object: &Object, is_status: bool, errors: &mut Errors) {
         let Some(scale) = &self.scale else { return };
         for path in [&scale.replicas, &scale.observed].into_iter().skip(usize::from(is_status)) {
             // As the definition has it, with the dot.

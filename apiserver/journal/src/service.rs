@@ -52,15 +52,10 @@ impl Service {
             let (own, mut page) = tokio::join!(self.scan(rest.clone()), self.peers.read(&rest, &all.gaps));
             page.merge(own?);
             let found = page.entries.len();
-            let readable = access.readable(page.entries).await?;
-            has_hidden |= readable.len() < found;
-            all.entries.extend(readable);
-            let is_same = |old: &Gap, new: &Gap| {
-                (&old.apiserver, old.reason, old.since) == (&new.apiserver, new.reason, new.since)
-            };
-            page.gaps.retain(|new| !all.gaps.iter().any(|old| is_same(old, new)));
-            all.gaps.extend(page.gaps);
-            (all.next, rest.before) = (page.next, page.next);
+            page.entries = access.readable(page.entries).await?;
+            has_hidden |= page.entries.len() < found;
+            all.append(page);
+            rest.before = all.next;
             if all.next == 0 || !has_hidden || all.entries.len() > wanted {
                 all.truncate(if has_hidden { wanted } else { limit });
                 return Ok(all);

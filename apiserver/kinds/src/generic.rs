@@ -11,7 +11,7 @@ pub(crate) fn news(object: &Object, old: &Object, judge: impl Fn(&Object, &mut E
     judge(object, &mut errors);
     if !errors.is_empty() {
         judge(old, &mut before);
-        errors.retain(|error| !before.contains(error));
+        errors = errors.without(&before);
     }
     errors
 }

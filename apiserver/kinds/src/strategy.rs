@@ -10,15 +10,12 @@
 
 use std::fmt::Debug;
 
-use fairlead_api::field;
 use fairlead_api::object::{Object, Value};
 use fairlead_api::time::Instant;
 use fairlead_api::user::User;
 
 use crate::check::names;
-
-/// Complaints about an object; none is good.
-pub type Errors = Vec<field::Error>;
+pub(crate) use crate::errors::Errors;
 
 /// Which part of an object a write is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

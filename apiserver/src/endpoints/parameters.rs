@@ -221,7 +221,9 @@ impl WriteOptions {
         mut errors: Vec<Error>,
     ) -> Result<WriteOptions, Status> {
         let manager = parameters.text("fieldManager").unwrap_or_default();
-        field_manager(manager, &Path::new("fieldManager"), &mut errors);
+        let mut of_manager = fairlead_kinds::Errors::new();
+        field_manager(manager, &Path::new("fieldManager"), &mut of_manager);
+        errors.extend(of_manager.listed());
         let dry_run: Vec<&str> = parameters.texts("dryRun").filter(|value| !value.is_empty()).collect();
         dry_run_errors(&dry_run, &mut errors);
         let validation = match parameters.text("fieldValidation").unwrap_or_default() {

@@ -35,8 +35,12 @@ impl Filter for Authenticate {
     async fn pass(&self, request: Request<Body>, next: Next<'_>) -> Response<Body> {
         let (head, body) = request.into_parts();
         let (user, mut head) = self.user(head).await;
-        let Some(user) = user else { return self.refuse(Request::from_parts(head, body)) };
-        if user.service_account().is_some() || user.name.starts_with("system:bootstrap:") {
+        let user = match user {
+            Ok(user) => user,
+            Err(status) => return self.refuse(Request::from_parts(head, body), &status),
+        };
+        let is_machine = ["system:bootstrap:", "system:node:"].iter().any(|prefix| user.name.starts_with(prefix));
+        if user.service_account().is_some() || is_machine {
             self.keep_credential(&mut head);
         }
         conceal(&mut head.headers);
@@ -54,7 +58,7 @@ impl Filter for Authenticate {
 }
 
 impl Authenticate {
-    async fn user(&self, head: http::request::Parts) -> (Option<User>, http::request::Parts) {
+    async fn user(&self, head: http::request::Parts) -> (Result<User, Box<Status>>, http::request::Parts) {
         let call = head.extensions.get::<Arc<Call>>().expect("the first filter puts it there");
         let peer = Arc::clone(&call.peer);
         let begun = Instant::now();
@@ -62,6 +66,7 @@ impl Authenticate {
         let found = self.authenticator.authenticate(&head, &peer).await;
         drop(timer);
         let took = crate::timeline::step("authentication", begun);
+        let is_undecided = found.as_ref().is_err_and(|refused| refused.is_undecided);
         let (result, user) = match found {
             Ok(None) => ("failure", None),
             Ok(Some(found)) if !self.accepts(&found.audiences) => {
@@ -82,7 +87,11 @@ impl Authenticate {
         access.authentications.of(result).inc();
         access.authentication_seconds.of(result).observe(seconds);
         self.metrics.requests.filter_seconds.of("authentication").observe(seconds);
-        (user, head)
+        let status = || match is_undecided {
+            true => Status::too_many_requests("the credential cannot be checked now, please try again later", 1),
+            false => Status::unauthorized(),
+        };
+        (user.ok_or_else(|| Box::new(status())), head)
     }
 
     /// Lets a request that stays open be authenticated again.
@@ -98,13 +107,12 @@ impl Authenticate {
         self.audiences.is_empty() || audiences.is_empty() || audiences.iter().any(|each| self.audiences.contains(each))
     }
 
-    fn refuse(&self, request: Request<Body>) -> Response<Body> {
-        let status = Status::unauthorized();
+    fn refuse(&self, request: Request<Body>, status: &Status) -> Response<Body> {
         if let Some(auditor) = &self.auditor {
-            auditor.refused(&request, &call(&request), &info(&request), &status);
+            auditor.refused(&request, &call(&request), &info(&request), status);
         }
-        let mut response = answer::refuse(&request, &status);
-        if request.version() == Version::HTTP_2 {
+        let mut response = answer::refuse(&request, status);
+        if request.version() == Version::HTTP_2 && status.code == 401 {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         response

@@ -29,7 +29,13 @@ impl Authenticator for Tokens {
         }
         let user = match token {
             None => User { name: ANONYMOUS.into(), groups: vec![UNAUTHENTICATED.into()], ..User::default() },
-            Some("bad") => return Err(Refused { reason: "it is bad".into(), is_revoked: false }),
+            Some(word @ ("bad" | "unchecked")) => {
+                return Err(Refused {
+                    reason: format!("it is {word}"),
+                    is_revoked: false,
+                    is_undecided: word != "bad",
+                });
+            }
             Some(name) => {
                 let groups = if name == "admin" { vec![MASTERS.to_owned()] } else { Vec::new() };
                 User { name: name.into(), groups, ..User::default() }
@@ -233,6 +239,14 @@ async fn panic_while_streaming_a_watch_aborts_only_that_response() {
     assert_eq!(response.status(), StatusCode::OK);
     assert!(response.into_body().collect().await.is_err());
     assert_eq!(world.ask(get("/api/v1/pods"), "").await.status(), StatusCode::OK);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_credential_that_cannot_be_checked_is_to_be_sent_again() {
+    let world = World::new();
+    let answer = world.ask(Request::get("/api/v1/pods").header(AUTHORIZATION, "Bearer unchecked"), "").await;
+    assert_eq!((answer.status().as_u16(), answer.headers()["retry-after"].to_str().unwrap()), (429, "1"));
+    assert!(!world.handler.was_asked.load(Ordering::Relaxed));
 }
 
 #[tokio::test(start_paused = true)]

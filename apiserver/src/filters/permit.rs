@@ -52,7 +52,7 @@ pub(crate) fn entering(request: &Attributes) -> Option<Attributes> {
     (is_inside && request.verb != "create").then(|| Attributes { verb: "create".into(), ..request.clone() })
 }
 
-/// What a service account or a joining node has authenticated with. Of no other credential is a revocation told from an expiry.
+/// What a service account or a node has authenticated with. Of no other credential is a revocation told from an expiry.
 #[derive(Clone)]
 pub(super) struct Credential {
     pub(super) authenticator: Arc<dyn Authenticator>,

@@ -13,6 +13,7 @@ mod streams;
 mod usage;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use axum::body::Body;
@@ -74,19 +75,29 @@ impl Nodes {
         self.dialer.kubelet(Node::from_ref(&node))
     }
 
-    /// Calls `relay` with the client's and the backend's connection once both have switched protocols.
+    /// Calls `relay` with the client's and the backend's connection once both have switched protocols. When the apiserver stops,
+    /// it is cancelled after `grace`.
     fn tunnel(
         &self,
+        grace: Duration,
         client: Upgrade,
         backend: OnUpgrade,
         relay: impl FnOnce(Box<dyn Io>, Box<dyn Io>) -> BoxFuture<'static, ()> + Send + 'static,
     ) {
-        self.tunnels.spawn_boxed(self.closing.clone().run_until_cancelled_owned(async move {
+        let relaying = async move {
             match futures::future::try_join(upgrade::upgraded(client.pending), upgrade::upgraded(backend)).await {
                 Ok((near, far)) => client.permit.run(relay(near, far)).await.unwrap_or_default(),
                 Err(error) => tracing::debug!(%error, "cannot switch protocols"),
             }
-        }));
+        };
+        let closing = self.closing.clone();
+        self.tunnels.spawn_boxed(async move {
+            let closed = async {
+                closing.cancelled().await;
+                tokio::time::sleep(grace).await;
+            };
+            tokio::select! { () = relaying => {}, () = closed => {} }
+        });
     }
 }
 

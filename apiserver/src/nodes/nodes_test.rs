@@ -45,3 +45,28 @@ fn links_to_the_backend_get_the_prefix() {
     let expected = r#"<a href="/p/a">href="/b"</a><img SRC=/p/c><a href='d'><a href="//other/e"><a href="/p/f">"#;
     assert_eq!(String::from_utf8(rewrite::html(page.as_bytes(), "h:1", "/p")).unwrap(), expected);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_command_fails_if_the_apiserver_stops_before_it_ends() {
+    use fairlead_streams::command::{self, Options, Server, Streams};
+    use tokio::time::{Duration, sleep};
+
+    for (stops_after, expected) in [(1, Err(super::streams::STOPPING.to_owned())), (3, Ok(0))] {
+        let server =
+            || Server::accept(&command::request_headers(), Options { stdout: true, ..Options::default() }).unwrap();
+        let ((client, near), (far, kubelet)) = (tokio::io::duplex(4096), tokio::io::duplex(4096));
+        let closing = tokio_util::sync::CancellationToken::new();
+        let process = server().serve(kubelet, None, |_streams| async {
+            sleep(Duration::from_secs(2)).await;
+            Ok(0)
+        });
+        let relay =
+            super::streams::relay_command(server(), Box::new(near), Box::new(far), Default::default(), closing.clone());
+        let stop = async {
+            sleep(Duration::from_secs(stops_after)).await;
+            closing.cancel();
+        };
+        let streams = Streams { stdout: Some(Box::new(tokio::io::sink())), ..Streams::default() };
+        assert_eq!(tokio::join!(command::run(client, streams), relay, process, stop).0, expected);
+    }
+}

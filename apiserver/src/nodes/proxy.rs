@@ -177,9 +177,14 @@ pub(super) fn finish_upgrade(
 ) -> Result<Response<Body>, Status> {
     match response.status().as_u16() {
         101 => {
-            nodes.tunnel(client, hyper::upgrade::on(&mut response), |mut client, mut backend| {
-                async move { drop(tokio::io::copy_bidirectional(&mut client, &mut backend).await) }.boxed()
-            });
+            nodes.tunnel(
+                std::time::Duration::ZERO,
+                client,
+                hyper::upgrade::on(&mut response),
+                |mut client, mut backend| {
+                    async move { drop(tokio::io::copy_bidirectional(&mut client, &mut backend).await) }.boxed()
+                },
+            );
             Ok(response)
         }
         400.. => Ok(passed_back(response)),

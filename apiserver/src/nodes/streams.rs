@@ -4,19 +4,26 @@
 //! over SPDY ends here too, so that its client is told if it is cut short. All other protocols are negotiated by the kubelet and
 //! relayed unchanged.
 
+use std::time::Duration;
+
 use axum::body::{Body, to_bytes};
 use fairlead_api::status::{Reason, Status};
 use fairlead_streams::command::{self, Options};
 use fairlead_streams::port_forward::{self, Tunnel};
-use fairlead_streams::upgrade;
+use fairlead_streams::{Io, upgrade};
 use fairlead_typed::core_v1::Pod;
 use futures::FutureExt as _;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
+use tokio_util::sync::CancellationToken;
 
 use super::dial::{self, Target};
 use super::{Nodes, container, proxy, rejection};
 use crate::endpoints::parameters::Parameters;
-use crate::filters::permit::{self, Upgrade};
+use crate::filters::permit::{self, Permit, Upgrade};
+
+/// How long a stopping apiserver waits for a command's client to read why it has ended.
+const FAREWELL_WITHIN: Duration = Duration::from_secs(2);
+pub(super) const STOPPING: &str = "the apiserver is stopping";
 
 /// What becomes of the client's connection.
 enum Relay {
@@ -64,6 +71,21 @@ fn negotiate(verb: &str, parameters: &Parameters, headers: &HeaderMap) -> Result
     Ok((Relay::Unchanged, proxy::forwarded_headers(headers)))
 }
 
+/// Ends the command with an error when its right ends or the apiserver stops.
+pub(super) async fn relay_command(
+    server: command::Server,
+    client: Box<dyn Io>,
+    kubelet: Box<dyn Io>,
+    permit: Permit,
+    closing: CancellationToken,
+) {
+    let run = move |streams| async move {
+        let outcome = closing.run_until_cancelled(permit.run(command::run(kubelet, streams))).await;
+        outcome.ok_or(STOPPING)?.ok_or(permit::ENDED)?
+    };
+    server.serve(client, None, run).await;
+}
+
 pub(super) async fn serve(
     nodes: &Nodes,
     verb: &str,
@@ -85,17 +107,15 @@ pub(super) async fn serve(
             let switching = server.response();
             // It ends only the command, so that the client still gets the reason.
             let permit = std::mem::take(&mut client.permit);
-            nodes.tunnel(client, hyper::upgrade::on(&mut response), |client, kubelet| {
-                let or_ended = |outcome: Option<_>| outcome.unwrap_or_else(|| Err(permit::ENDED.to_owned()));
-                server
-                    .serve(client, None, move |streams| permit.run(command::run(kubelet, streams)).map(or_ended))
-                    .boxed()
+            let closing = nodes.closing.clone();
+            nodes.tunnel(FAREWELL_WITHIN, client, hyper::upgrade::on(&mut response), |client, kubelet| {
+                relay_command(server, client, kubelet, permit, closing).boxed()
             });
             Ok(switching)
         }
         (Relay::Tunnel(tunnel), StatusCode::SWITCHING_PROTOCOLS) => {
             let switching = tunnel.response();
-            nodes.tunnel(client, hyper::upgrade::on(&mut response), |client, kubelet| {
+            nodes.tunnel(Duration::ZERO, client, hyper::upgrade::on(&mut response), |client, kubelet| {
                 tunnel.serve(client, kubelet).boxed()
             });
             Ok(switching)

@@ -4,6 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio_util::sync::CancellationToken;
+
 use super::reload::File;
 use super::tasks::{Tasks, Until};
 use super::{Error, content};
@@ -110,17 +112,22 @@ fn follow(own: &Own, objects: &Arc<dyn Objects>, made: Done, tasks: &mut Tasks) 
         tasks.add(Until::Drained, |end| async move { node.follow(&*objects, &end).await });
     }
     let (rbac, objects) = (Arc::clone(&own.rbac), Arc::clone(objects));
-    tasks.add(Until::Drained, |end| async move {
-        tokio::join!(rbac.follow(&*objects, &end), async {
-            let roles = async {
-                make_roles(&*objects).await;
-                // Who is told that we are ready must not be refused for a role that is only just being heard of.
-                rbac.ready().await;
-                made.tell();
-            };
-            tokio::select! { biased; () = end.cancelled() => {}, () = roles => {} }
-        });
-    });
+    tasks.add(Until::Drained, |end| async move { follow_roles(&rbac, &*objects, made, &end).await });
+}
+
+async fn follow_roles(rbac: &Rbac, objects: &dyn Objects, made: Done, end: &CancellationToken) {
+    tokio::select! {
+        biased;
+        () = rbac.follow(objects, end) => return,
+        () = make_roles(objects) => {}
+    }
+    // The watches may not have delivered the default roles yet, but new lists have them.
+    let announce = async {
+        if end.run_until_cancelled(rbac.ready()).await.is_some() {
+            made.tell();
+        }
+    };
+    tokio::join!(biased; rbac.follow(objects, end), announce);
 }
 
 /// The roles that every cluster has; tried until they are there.
@@ -129,5 +136,84 @@ async fn make_roles(objects: &dyn Objects) {
     while let Err(status) = bootstrap::reconcile(objects).await {
         tracing::warn!(error = %status, "failed to reconcile the default RBAC roles and bindings; retrying");
         tokio::time::sleep(PAUSE).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use async_trait::async_trait;
+    use fairlead_api::gvk::GroupResource;
+    use fairlead_api::object::Object;
+    use fairlead_api::status::Status;
+    use fairlead_api::user::User;
+
+    use super::*;
+    use crate::endpoints::testing::Server;
+    use crate::health::{Check as _, Hook};
+    use crate::objects::{Change, Follower};
+    use crate::registry::Stores;
+
+    /// Its writes take a second, and its watches deliver nothing after their list.
+    #[derive(Debug)]
+    struct Lagging(Arc<Stores>);
+
+    struct OnlyList(Box<dyn Follower>);
+
+    #[async_trait]
+    impl Follower for OnlyList {
+        async fn next(&mut self) -> Change {
+            loop {
+                if let all @ Change::All(_) = self.0.next().await {
+                    return all;
+                }
+            }
+        }
+    }
+
+    #[async_trait]
+    impl Objects for Lagging {
+        async fn get(&self, of: &GroupResource, within: &str, name: &str) -> Result<Option<Arc<Object>>, Status> {
+            self.0.get(of, within, name).await
+        }
+
+        async fn get_live(&self, of: &GroupResource, within: &str, name: &str) -> Result<Option<Arc<Object>>, Status> {
+            self.0.get_live(of, within, name).await
+        }
+
+        async fn list(&self, of: &GroupResource, within: &str) -> Result<Vec<Arc<Object>>, Status> {
+            self.0.list(of, within).await
+        }
+
+        async fn create(&self, of: &GroupResource, object: Object) -> Result<Arc<Object>, Status> {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            self.0.create(of, object).await
+        }
+
+        async fn update(&self, of: &GroupResource, part: &str, object: Object) -> Result<Arc<Object>, Status> {
+            self.0.update(of, part, object).await
+        }
+
+        async fn delete(&self, of: &GroupResource, within: &str, name: &str, uid: &str) -> Result<(), Status> {
+            self.0.delete(of, within, name, uid).await
+        }
+
+        fn follow(&self, of: &GroupResource) -> Box<dyn Follower> {
+            Box::new(OnlyList(self.0.follow(of)))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_apiserver_on_a_new_store_knows_the_default_roles_when_it_is_ready() {
+        let (objects, rbac, end) = (Lagging(Server::new().stores), Rbac::default(), CancellationToken::new());
+        let (hook, made) = Hook::new("roles");
+        let when_ready = async {
+            while hook.check().await.is_err() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+            end.cancel();
+            rbac.rules(&User { name: "system:kube-scheduler".to_owned(), ..User::default() }, "")
+        };
+        let ((rules, errors), ()) = tokio::join!(when_ready, follow_roles(&rbac, &objects, made, &end));
+        assert!(!rules.is_empty() && errors.is_empty(), "{errors:?}");
     }
 }

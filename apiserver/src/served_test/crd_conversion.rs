@@ -375,3 +375,35 @@ async fn late_response_serves_the_reader_that_has_called_again() {
     let (second, ()) = tokio::join!(server.send(list, &[], ""), respond_to_first_call);
     assert_eq!((second.code, server.send(list, &[], "").await.code, slow.calls().len()), (200, 200, 2));
 }
+
+#[tokio::test]
+async fn a_conversion_is_not_reused_for_ever() {
+    let setting = Setting::new().await;
+    setting.store("a", "one").await;
+    for (seconds, calls) in [(0, 1), (1, 0), (300, 1), (1, 0)] {
+        tokio::time::pause();
+        tokio::time::advance(std::time::Duration::from_secs(seconds)).await;
+        tokio::time::resume();
+        assert_eq!(setting.names(&format!("GET {OLD}")).await.0, "a");
+        assert_eq!(setting.asked().len(), calls, "after {seconds} s more");
+    }
+}
+
+#[tokio::test]
+async fn an_apiserver_that_has_not_heard_of_a_new_storage_version_stores_nothing_in_the_old_one() {
+    let Setting { server, hook, _definitions: following, .. } = Setting::new().await;
+    drop(following);
+    let create = async |name: &str| {
+        let body = format!("{{apiVersion: a.b/v1, kind: Host, metadata: {{name: {name}}}}}");
+        server.yaml(&format!("POST {NEW}"), &body).await.code
+    };
+    assert_eq!(create("a").await, 201);
+    let labelled = server.send(&format!("PATCH {DEFINITION}"), &MERGE, r#"{"metadata":{"labels":{"a":"b"}}}"#).await;
+    assert_eq!(create("b").await, 201);
+    let version = &labelled.json()["metadata"]["resourceVersion"];
+    let changed = definition(&hook, "v1beta1");
+    let changed = changed.replace("{name: hosts.a.b}", &format!("{{name: hosts.a.b, resourceVersion: {version}}}"));
+    assert_eq!(server.yaml(&format!("PUT {DEFINITION}"), &changed).await.code, 200);
+    assert_eq!(create("c").await, 429);
+    assert_eq!(server.send(&format!("DELETE {NEW}/a"), &[], "").await.code, 200);
+}

@@ -1,4 +1,4 @@
-//! A leader that is deposed between the two writes with which a pod is deleted without a grace period.
+//! A leader that is deposed just after the first write of a delete or an eviction.
 
 use std::sync::Arc;
 
@@ -63,29 +63,38 @@ impl Backend for Deposing {
     }
 }
 
-/// Deletes a pod without a node, which gets no grace period. Returns the response, and that to a get afterwards.
-async fn delete_and_get(query: &str) -> (Answer, Answer) {
+/// Sends a fenced request about a pod with this spec. Returns the response, and that to a get afterwards.
+async fn send_and_get(spec: &str, request: &str, body: &str) -> (Answer, Answer) {
     let memory = Memory::default();
     let server = Server::through(Arc::new(Deposing(memory.clone())), memory, Config::default(), |_| Gate::default());
     for (collection, body) in [
-        (LEASES, "{metadata: {name: boss}, spec: {leaseTransitions: 3}}"),
-        (PODS, "{metadata: {name: a}, spec: {containers: [{name: c, image: i}]}}"),
+        (LEASES, "{metadata: {name: boss}, spec: {leaseTransitions: 3}}".to_owned()),
+        (PODS, format!("{{metadata: {{name: a}}, spec: {{containers: [{{name: c, image: i}}], {spec}}}}}")),
     ] {
-        assert_eq!(server.yaml(&format!("POST {collection}"), body).await.code, 201);
+        assert_eq!(server.yaml(&format!("POST {collection}"), &body).await.code, 201);
     }
-    let deleted =
-        server.send(&format!("DELETE {PODS}/a{query}"), &["fairlead-lease-epoch: kube-system/boss/3"], "").await;
+    let headers = ["fairlead-lease-epoch: kube-system/boss/3", "content-type: application/yaml"];
+    let response = server.send(request, &headers, body).await;
     assert_eq!(server.send(&format!("GET {LEASES}/boss"), &[], "").await.code, 404);
-    (deleted, server.send(&format!("GET {PODS}/a"), &[], "").await)
+    (response, server.send(&format!("GET {PODS}/a"), &[], "").await)
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_delete_that_has_marked_its_pod_succeeds_and_writes_nothing_more() {
+async fn a_delete_that_has_marked_its_pod_removes_it() {
     // A forced delete has to mark too: that is how a node learns to skip the pod's grace period.
-    for query in ["", "?gracePeriodSeconds=0"] {
-        let (deleted, left) = delete_and_get(query).await;
-        assert_eq!((deleted.code, left.code), (200, 200), "{query}: {}", deleted.text);
-        assert_eq!(left.json()["metadata"]["deletionGracePeriodSeconds"], 0, "{query}: {}", left.text);
-        assert_eq!(deleted.json(), left.json(), "{query}");
+    for (spec, query) in [("", ""), ("nodeName: node", "?gracePeriodSeconds=0")] {
+        let (deleted, left) = send_and_get(spec, &format!("DELETE {PODS}/a{query}"), "").await;
+        assert_eq!((deleted.code, left.code), (200, 404), "{query}: {}", deleted.text);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_eviction_that_has_marked_its_pod_deletes_it() {
+    let (request, body) =
+        (format!("POST {PODS}/a/eviction"), "{apiVersion: policy/v1, kind: Eviction, metadata: {name: a}}");
+    let (evicted, left) = send_and_get("nodeName: node", &request, body).await;
+    assert_eq!(evicted.code, 201, "{}", evicted.text);
+    assert!(left.text.contains("deletionTimestamp") && left.text.contains("DisruptionTarget"), "{}", left.text);
+    let (evicted, left) = send_and_get("", &request, body).await;
+    assert_eq!((evicted.code, left.code), (201, 404), "{}", evicted.text);
 }

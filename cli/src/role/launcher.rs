@@ -31,6 +31,7 @@ pub(crate) fn with_config_file(arguments: Vec<OsString>) -> Result<Vec<OsString>
             Component::Apiserver => fairlead_apiserver::config::Settings::parse(flags).err()?.into(),
             Component::Controllers => fairlead_controllers::config::parse_all(flags).err()?.into(),
             Component::Scheduler => fairlead_scheduler::config::parse(flags).err()?.into(),
+            Component::Cloud => fairlead_cloud::parse(flags).err()?.into(),
             _ => return None,
         };
         Some(format!("{error:#}"))

@@ -33,19 +33,9 @@ pub(crate) async fn read_until(
             break;
         }
         let Some(older) = page(session, &rest).await? else { break };
-        all.next = older.next;
-        append(&mut all, older);
+        all.append(older);
     }
     Ok(Some(all))
-}
-
-/// Adds the entries and gaps of another span of time.
-fn append(all: &mut Page, mut more: Page) {
-    more.gaps.retain(|new| {
-        !all.gaps.iter().any(|old| (&old.apiserver, old.reason, old.since) == (&new.apiserver, new.reason, new.since))
-    });
-    all.entries.extend(more.entries);
-    all.gaps.extend(more.gaps);
 }
 
 async fn page(session: &Session, query: &Query) -> Result<Option<Page>, Error> {

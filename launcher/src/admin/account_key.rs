@@ -1,16 +1,15 @@
 //! `fairlead certificate rotate-service-account-key`.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::Duration;
 
-use fairlead_balancer::parse_list;
-use fairlead_pki::{files, unix_time};
+use fairlead_pki::unix_time;
 
 use super::{Rotation, print};
 use crate::error::{During as _, Error, Result};
-use crate::rotation::token_holders;
-use crate::server::{admin_client, admin_client_of};
-use crate::server_list;
+use crate::rotation::{Server, token_holders};
+use crate::server::{admin_client, client};
 
 /// Kubernetes' client libraries read a token's file again after a minute.
 const RELOAD_SECONDS: i64 = 75;
@@ -60,14 +59,12 @@ async fn check_unused(rotation: &Rotation, old: &str, new: &str) -> Result<()> {
     }
     let waiting = token_holders::not_refreshed(&admin_client(&rotation.data)?, new, requested).await?;
     let mut found: BTreeSet<_> = waiting.into_iter().map(|holder| format!("no new token yet: {holder}")).collect();
-    let servers = files::read(&rotation.data.file(server_list::FILE))?.unwrap_or_default();
-    for server in parse_list(&servers).map_err(Error::permanent)? {
-        let client = admin_client_of(&rotation.data, &server)?;
+    let metrics = async |address| {
+        let client = client(&rotation.data, address, "admin")?;
         let metrics = client.get_raw("/metrics".into(), String::new(), "text/plain").await;
-        let metrics = metrics.during(format_args!("ask {server} who uses old tokens"))?;
-        let users = token_holders::users(&String::from_utf8_lossy(&metrics), old, requested + RELOAD_SECONDS);
-        found.extend(users.into_iter().map(|user| format!("has used an old token: {user}")));
-    }
+        Ok(String::from_utf8_lossy(&metrics.during("read its metrics")?).into_owned())
+    };
+    found.extend(uses(&rotation.record.servers, metrics, old, requested + RELOAD_SECONDS).await);
     if found.is_empty() {
         return Ok(());
     }
@@ -76,4 +73,50 @@ async fn check_unused(rotation: &Rotation, old: &str, new: &str) -> Result<()> {
         "{} may still depend on the old key; restart those pods and give the others new tokens, and then add --force",
         found.len()
     )))
+}
+
+/// A line for each use of the `old` key after `since`, and for each server that does not say.
+async fn uses(
+    servers: &[Server],
+    metrics: impl AsyncFn(IpAddr) -> Result<String>,
+    old: &str,
+    since: i64,
+) -> Vec<String> {
+    let mut lines = Vec::new();
+    for server in servers {
+        let read = match server.address {
+            Some(address) => metrics(address).await,
+            None => Err(Error::permanent("its address is not known")),
+        };
+        match read.map(|metrics| token_holders::users(&metrics, old, since)) {
+            Ok(users) => lines.extend(users.into_iter().map(|user| format!("has used an old token: {user}"))),
+            Err(error) => lines.push(format!("could not ask: the server {}: {error}", server.name)),
+        }
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn every_server_is_asked_and_a_silent_one_is_named() {
+        let server = |id: u8| {
+            let address = (id < 4).then(|| [10, 0, 0, id].into());
+            Server { id: id.into(), name: format!("n{id}"), is_voter: true, address }
+        };
+        let metrics = async |address: IpAddr| match &*address.to_string() {
+            "10.0.0.1" => Ok(String::new()),
+            "10.0.0.2" => Err(Error::transient("refused")),
+            _ => Ok(format!(r#"{}{{key="k",namespace="a",pod="p"}} 9"#, token_holders::METRIC)),
+        };
+        assert_eq!(uses(&[server(1)], &metrics, "k", 5).await, [""; 0]);
+        let expected = [
+            "could not ask: the server n2: refused",
+            "has used an old token: the pod a/p",
+            "could not ask: the server n4: its address is not known",
+        ];
+        assert_eq!(uses(&[1, 2, 3, 4].map(server), &metrics, "k", 5).await, expected);
+    }
 }

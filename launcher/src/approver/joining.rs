@@ -4,11 +4,12 @@
 
 use fairlead_client::rest::{self, Client, DeleteOptions};
 use fairlead_client::typed::Api;
-use fairlead_nodeagent::{NODE_KEY, key_id};
+use fairlead_nodeagent::key_id;
 use fairlead_typed::Kind as _;
 use fairlead_typed::certificates_v1::CertificateSigningRequest;
 use fairlead_typed::core_v1::{Node, Secret};
 use fairlead_typed::rbac_v1::ClusterRoleBinding;
+use fairlead_typed::well_known::{NODE_KEY, NodeDeletion};
 use x509_parser::prelude::{FromDer as _, X509CertificationRequest};
 
 use super::deletions;
@@ -55,12 +56,13 @@ pub(super) async fn review(
         return Ok(None);
     }
     let (node, record) = (Api::<Node>::new(client).get(&name).await?, deletions::read(client, &name).await?);
-    // A running node registers again before its certificate ends. If it names no key, it is known only by the token.
-    let node =
-        node.filter(|node| !record.as_ref().is_some_and(deletions::is_vacant) || node.annotation(NODE_KEY).is_some());
+    let record = record.filter(|record| NodeDeletion::read(record).is_in_effect(node.as_ref()));
+    let is_vacant = record.as_ref().is_some_and(|record| NodeDeletion::read(record).key.is_none());
+    // A Node that was created again without a machine's admission holds its name only by naming a key.
+    let node = node.filter(|node| !is_vacant || node.annotation(NODE_KEY).is_some());
     let verdict = verdict(node.as_ref(), &key);
     if let Some(record) = record.filter(|_| verdict.is_some()) {
-        deletions::admit(client, record, &key).await?;
+        deletions::admit(client, record, key).await?;
     }
     Ok(verdict)
 }

@@ -37,7 +37,12 @@ pub(crate) async fn run(client: &Client, lifetime: Duration) {
         let goal = "the end of the approval of any name";
         drop(retry(goal, Duration::MAX, async || joining::withdraw_general_approval(client).await).await);
     };
-    tokio::join!(informer.run(CancellationToken::new()), review_all, withdraw, deletions::follow(client, lifetime));
+    tokio::join!(
+        informer.run(CancellationToken::new()),
+        review_all,
+        withdraw,
+        deletions::keep_pruning(client, lifetime)
+    );
 }
 
 async fn review(client: &Client, request: &CertificateSigningRequest) -> Result<(), rest::Error> {

@@ -104,6 +104,9 @@ pub(super) fn server(options: &ServerOptions, check: CheckFlags) -> Result<Vec<S
             found.extend(errors.iter().map(|error| format!("cannot configure the {}: {error}", component.command())));
         }
     }
+    // The other servers would follow this pool.
+    let cloud = options.load_balancer_pool.as_deref().map(|pool| flags::cloud(&data, &secrets, Some(pool)));
+    found.extend(cloud.and_then(|line| check(Component::Cloud, line)));
     let own = Shared::of_server(options, SERVICE_CIDR);
     match options.disable_agent {
         true => found.extend(own.backend_error()),

@@ -1,7 +1,7 @@
 //! The settings that hold for all nodes of a cluster. Servers publish theirs in a ConfigMap, and every machine follows that.
 //!
 //! Each server applies it as a field manager of its own, so an entry lasts while any server sets it. A machine's own flags come
-//! first. The data directory has a copy, for a start without a server. Unknown entries are ignored.
+//! first, except for the pool. The data directory has a copy, for a start without a server. Unknown entries are ignored.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,6 +13,7 @@ use fairlead_client::rest::Client;
 use fairlead_client::typed::{Api, resource};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::ConfigMap;
+use fairlead_typed::well_known::{NETWORK_BACKEND as BACKEND, SETTINGS as CONFIG_MAP};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
@@ -24,14 +25,13 @@ use crate::state::DataDir;
 
 pub(crate) const INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) const DEFAULT_DOMAIN: &str = "cluster.local";
-const CONFIG_MAP: &str = "fairlead-settings";
 pub(crate) const FILE: &str = "settings.json";
 
-const BACKEND: &str = "network-backend";
 /// The backend for k3s's `none`: the operator's CNI provider attaches pods and routes between nodes.
 const PROVIDER: &str = "cni";
 const DNS: &str = "cluster-dns";
 const DOMAIN: &str = "cluster-domain";
+const POOL: &str = "load-balancer-pool";
 const SERVICES: &str = "service-cidr";
 const VOLUMES: &str = "default-local-storage-path";
 
@@ -88,6 +88,7 @@ impl Shared {
         own.set(SERVICES, Some(service_cidr.to_owned()));
         own.set(DNS, options.cluster_dns.map(|address| address.to_string()));
         own.set(DOMAIN, options.cluster_domain.clone());
+        own.set(POOL, options.load_balancer_pool.clone());
         own.set(VOLUMES, options.default_local_storage_path.clone());
         Shared::of_machine(&options.common).over(&own)
     }
@@ -96,19 +97,30 @@ impl Shared {
         Shared { entries: other.entries.clone().into_iter().chain(self.entries.clone()).collect() }
     }
 
+    /// This machine's settings over its cluster's. The pool is the cluster's, because any server may be elected to assign from it.
+    fn within(&self, cluster: &Shared) -> Shared {
+        let mut resolved = self.over(cluster);
+        resolved.set(POOL, cluster.pool().map(str::to_owned));
+        resolved
+    }
+
+    pub(crate) fn pool(&self) -> Option<&str> {
+        self.get(POOL)
+    }
+
     /// An entry that two servers have set differently belongs to the later one alone, and goes when that drops it.
     pub(crate) fn has_keys_of(&self, own: &Shared) -> bool {
         own.entries.keys().all(|key| self.entries.contains_key(key))
     }
 
-    /// Like [`Self::over`], and logs what the operator may not expect.
+    /// Like [`Self::within`], and logs what the operator may not expect.
     pub(crate) fn resolve(&self, cluster: &Shared) -> Shared {
         for (setting, own) in &self.entries {
             if let Some(cluster) = cluster.get(setting).filter(|value| value != own) {
                 tracing::warn!(setting, own, cluster, "this machine differs from its cluster");
             }
         }
-        let resolved = self.over(cluster);
+        let resolved = self.within(cluster);
         if self.get(DNS).is_some() && resolved.runs(Part::Dns) {
             tracing::warn!("--cluster-dns has no effect without --disable=dns");
         }
@@ -117,7 +129,7 @@ impl Shared {
 
     /// Resolves `current` anew, and returns whether it has changed.
     pub(crate) fn update(&self, current: &RefCell<Shared>, cluster: Option<Shared>) -> bool {
-        let Some(cluster) = cluster.filter(|cluster| self.over(cluster) != *current.borrow()) else { return false };
+        let Some(cluster) = cluster.filter(|cluster| self.within(cluster) != *current.borrow()) else { return false };
         tracing::info!(settings = ?cluster.entries, "the cluster's settings have changed");
         current.replace(self.resolve(&cluster));
         true
@@ -243,6 +255,21 @@ mod tests {
             let (options, mut flags) = (ServerOptions::of_line(&format!("agent{agent}")).common, NodeFlags::default());
             Shared::of_machine(&options).over(&cluster).add_to(&mut flags, &data, "10.42.0.0/16", &options);
             assert_eq!(flags.strings().iter().any(|it| it.starts_with(flag)), is_set, "{server}{agent}: {flags:?}");
+        }
+    }
+
+    #[test]
+    fn every_server_assigns_from_the_clusters_pool() {
+        let of = |flags: &str| Shared::of_server(&ServerOptions::of_line(&format!("server{flags}")), "10.96.0.0/12");
+        let (first, second, none) =
+            (of(" --load-balancer-pool=192.0.2.1"), of(" --load-balancer-pool=192.0.2.2"), of(""));
+        for own in [&first, &second, &none] {
+            // Servers of 0.6.0 publish no pool.
+            let current = RefCell::new(own.resolve(&none));
+            assert_eq!(current.borrow().pool(), own.pool());
+            own.update(&current, Some(second.clone()));
+            assert_eq!(current.borrow().pool(), Some("192.0.2.2"));
+            assert!(!own.update(&current, Some(second.clone())));
         }
     }
 }

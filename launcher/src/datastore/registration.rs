@@ -30,10 +30,12 @@ async fn get(client: &Client, key: String) -> Result<Option<mvccpb::KeyValue>> {
     Ok(client.range(kv::key(key)).await.during("read the list of servers")?.kvs.pop())
 }
 
-/// The IDs and names of the servers among the entries below `/fairlead/`.
-pub(crate) fn list(entries: &[mvccpb::KeyValue]) -> Result<Vec<(u64, String)>> {
+/// The IDs, names and addresses of the servers among the entries below `/fairlead/`.
+pub(crate) fn list(entries: &[mvccpb::KeyValue]) -> Result<Vec<(u64, String, IpAddr)>> {
     let named = entries.iter().filter_map(|entry| Some((entry, entry.key.strip_prefix(NAMES.as_bytes())?)));
-    named.map(|(entry, name)| Ok((decode(entry)?.id, String::from_utf8_lossy(name).into_owned()))).collect()
+    named
+        .map(|(entry, name)| decode(entry).map(|it| (it.id, String::from_utf8_lossy(name).into_owned(), it.address)))
+        .collect()
 }
 
 /// The addresses of the listed servers.

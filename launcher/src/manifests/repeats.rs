@@ -53,25 +53,41 @@ pub(super) fn omit(fields: &mut Map, what: Omit) {
     });
 }
 
-/// Puts a manifest's repeats into the result of applying it without them, which may have more containers.
-pub(super) fn restore(result: &mut Map, manifest: &Map) {
-    for (name, value) in result.iter_mut() {
+/// Calls `change` with each list of `object`, its name, and the manifest's list. `object` may have more containers.
+fn pair(object: &mut Map, manifest: &Map, change: fn(&str, &mut Vec<Value>, &[Value])) {
+    for (name, value) in object.iter_mut() {
         match (value, manifest.get(name)) {
-            (Value::Map(inner), Some(Value::Map(given))) => restore(inner, given),
+            (Value::Map(inner), Some(Value::Map(given))) => pair(inner, given, change),
             (Value::List(items), Some(Value::List(given))) => {
                 for item in items.iter_mut().filter_map(Value::as_map_mut) {
                     let same = given.iter().filter_map(Value::as_map).find(|it| it.get("name") == item.get("name"));
                     if let Some(same) = same {
-                        restore(item, same);
+                        pair(item, same, change);
                     }
                 }
-                for at in positions(name, given) {
-                    items.insert(at.min(items.len()), given[at].clone());
-                }
+                change(name, items, given);
             }
             _ => {}
         }
     }
+}
+
+/// Puts a manifest's repeats into the result of applying it without them.
+pub(super) fn restore(result: &mut Map, manifest: &Map) {
+    pair(result, manifest, |name, items, given| {
+        for at in positions(name, given) {
+            items.insert(at.min(items.len()), given[at].clone());
+        }
+    });
+}
+
+/// Puts a manifest's lists that have repeats in the place of the stored ones.
+pub(super) fn replace(stored: &mut Map, manifest: &Map) {
+    pair(stored, manifest, |name, items, given| {
+        if !positions(name, given).is_empty() {
+            given.clone_into(items);
+        }
+    });
 }
 
 #[cfg(test)]
@@ -112,5 +128,19 @@ mod tests {
         );
         let service = fields("Service", "ports: [{port: 1}, {port: 1}, {port: 2}]");
         assert_eq!(without(service.clone(), Omit::Repeats), service);
+    }
+
+    #[test]
+    fn an_edit_of_a_list_with_repeats_is_put_before_the_apiserver() {
+        let pod = |name: &str, sidecar: &str| {
+            let ports = format!("{{containerPort: 53, name: a}}, {{containerPort: 53, name: {name}}}");
+            fields("Pod", &format!("containers: [{sidecar} {{name: c, ports: [{ports}]}}]"))
+        };
+        let sidecar = "{name: s, ports: [{containerPort: 53}]},";
+        for name in ["b", "edited"] {
+            let mut stored = pod("b", sidecar);
+            replace(&mut stored, &pod(name, ""));
+            assert_eq!(stored, pod(name, sidecar));
+        }
     }
 }

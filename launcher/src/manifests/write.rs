@@ -41,7 +41,13 @@ pub(super) async fn write(api: &Api, object: &Object, force: bool) -> Result<(),
     // Their lists are immutable, so even a dry run cannot drop an item.
     if matches!(&*object.kind.kind, "Pod" | "Job") {
         return match api.get(object.name()).await {
-            Ok(_) => api.apply(&without(object, Omit::List), FIELD_MANAGER, force).await.map(drop),
+            Ok(_) => {
+                let mut stored = api.apply(&without(object, Omit::List), FIELD_MANAGER, force).await?;
+                // The apiserver refuses an edit of those lists in its own words.
+                repeats::replace(&mut stored.fields, &object.fields);
+                stored.metadata_mut().remove("resourceVersion");
+                send(api, Method::PUT, &stored, "&dryRun=All").await.map(drop)
+            }
             Err(error) if error.is_not_found() => send(api, Method::POST, object, "").await.map(drop),
             Err(error) => Err(error),
         };

@@ -22,4 +22,4 @@ pub(crate) use account_key::AccountKeys;
 pub(crate) use handover::HandoverKey;
 pub(crate) use keyring::{Keyring, save};
 pub(crate) use plan::{CaRotation, History};
-pub(crate) use record::{KEYS, Record};
+pub(crate) use record::{KEYS, Record, Server};

@@ -1,5 +1,7 @@
 //! The state of rotations in the store, below `/fairlead/`. It is not in the API, because an apiserver needs the keys to start.
 
+use std::net::IpAddr;
+
 use fairlead_client::etcd::pb::request_op::Request;
 use fairlead_client::etcd::{Client, kv, mvccpb, pb};
 use serde::{Deserialize, Serialize};
@@ -59,6 +61,7 @@ pub(crate) struct Server {
     pub(crate) name: String,
     /// Whether it runs a voting member of the store.
     pub(crate) is_voter: bool,
+    pub(crate) address: Option<IpAddr>,
 }
 
 /// One read of the state.
@@ -83,12 +86,14 @@ impl Record {
         let (own_id, servers) = match state.external() {
             Some(external) => {
                 let listed = registration::list(&response.kvs)?.into_iter();
-                (external.id, listed.map(|(id, name)| Server { id, name, is_voter: false }).collect())
+                let server = |(id, name, address)| Server { id, name, is_voter: false, address: Some(address) };
+                (external.id, listed.map(server).collect())
             }
             None => {
                 let server = |it: pb::Member| {
+                    let address = membership::address(&it);
                     let name = if it.name.is_empty() { format!("{:x}", it.id) } else { it.name };
-                    Server { id: it.id, name, is_voter: !it.is_learner }
+                    Server { id: it.id, name, is_voter: !it.is_learner, address }
                 };
                 (
                     response.header.unwrap_or_default().member_id,

@@ -13,7 +13,7 @@ use fairlead_typed::core_v1::{Node, Secret};
 
 use crate::error::{During as _, Result};
 
-const METRIC: &str = "fairlead_apiserver_old_token_last_use_seconds";
+pub(crate) const METRIC: &str = "fairlead_apiserver_old_token_last_use_seconds";
 
 /// An object that stands for tokens, as [`fairlead_client::token_refresh`] has it.
 struct Holder {

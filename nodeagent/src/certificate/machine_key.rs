@@ -9,8 +9,6 @@ use sha2::{Digest as _, Sha256};
 use super::store::Store;
 use crate::files;
 
-/// The annotation of a Node that holds the [`key_id`] of its machine's key.
-pub const NODE_KEY: &str = "fairlead.io/node-key";
 const FILE: &str = "machine.key";
 
 /// The SHA-256 of a DER-encoded SubjectPublicKeyInfo, in hex.
@@ -42,12 +40,12 @@ pub(super) fn load_or_create(cert_dir: &Path) -> Result<KeyPair, String> {
     Ok(key)
 }
 
-/// The value of [`NODE_KEY`] for the agent with this `--cert-dir`, once it has a key.
+/// The value of [`fairlead_typed::well_known::NODE_KEY`] for the agent with this `--cert-dir`, once it has a key.
 pub fn stored_key_id(cert_dir: &Path) -> Option<String> {
     read(&cert_dir.join(FILE)).ok()?.map(|key| key_id(&key.subject_public_key_info()))
 }
 
-/// The value of [`NODE_KEY`].
+/// The value of [`fairlead_typed::well_known::NODE_KEY`].
 pub(crate) fn id(cert_dir: &Path) -> Result<String, String> {
     load_or_create(cert_dir).map(|key| key_id(&key.subject_public_key_info()))
 }

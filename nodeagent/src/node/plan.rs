@@ -136,7 +136,7 @@ impl Profile {
         ]
         .into_iter()
         .chain(self.settings.owner.clone().map(|owner| (NODE_OWNER, Some(owner))))
-        .chain(self.settings.key_id.clone().map(|id| (crate::NODE_KEY, Some(id))))
+        .chain(self.settings.key_id.clone().map(|id| (fairlead_typed::well_known::NODE_KEY, Some(id))))
     }
 
     /// The Node to register, with its status, so that one request makes it ready.

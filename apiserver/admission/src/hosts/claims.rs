@@ -15,7 +15,7 @@ const ACME_CHALLENGES: &str = "/.well-known/acme-challenge/";
 pub(super) type Claim = (String, String);
 
 /// Whether a wildcard of this object covers the host. `*` stands for one label in an Ingress, and for any in the Gateway API.
-pub(super) fn covers(object: &Object, wildcard: &str, host: &str) -> bool {
+pub fn covers(object: &Object, wildcard: &str, host: &str) -> bool {
     let labels = wildcard.strip_prefix('*').and_then(|suffix| host.strip_suffix(suffix));
     labels.is_some_and(|labels| as_ingress(object).is_none() || !labels.contains('.'))
 }
@@ -58,7 +58,7 @@ fn spec_list<'o>(object: &'o Object, name: &str) -> &'o [Value] {
 }
 
 /// The hosts that belong to the object's namespace because of it.
-pub(super) fn held(object: &Object) -> Vec<String> {
+pub fn held(object: &Object) -> Vec<String> {
     let mut hosts: Vec<String> = match as_ingress(object) {
         Some(ingress) => {
             let rules = ingress.spec().rules().iter().filter(|rule| !is_challenge(rule));

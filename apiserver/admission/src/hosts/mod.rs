@@ -17,6 +17,7 @@ use fairlead_api::status::{Reason, Status};
 use fairlead_typed::Kind as _;
 use fairlead_typed::networking_v1::IngressClass;
 
+pub use self::claims::{covers, held};
 use crate::authz::{Attributes, Authorizer, Decision};
 use crate::objects::Objects;
 use crate::{Operation, Plugin, Review};

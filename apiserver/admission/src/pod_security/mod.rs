@@ -35,6 +35,7 @@ use crate::objects::Objects;
 use policy::{Level, Policy};
 use rules::{Subject, Verdict, judge};
 use settings::{Exemptions, Settings};
+pub use tenants::node_access;
 
 const NAMESPACES: GroupResource = GroupResource::of("", "namespaces");
 const PREFIX: &str = "pod-security.kubernetes.io/";

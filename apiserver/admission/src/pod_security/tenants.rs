@@ -4,6 +4,7 @@
 //! webhooks, whose additions are the administrator's. Only what a write adds counts, so an existing workload can still be updated.
 
 use fairlead_api::gvk::GroupResource;
+use fairlead_api::object::Object;
 use fairlead_api::status::Status;
 use fairlead_typed::core_v1::{PodSpec, Service};
 use fairlead_typed::{Kind as _, Struct as _};
@@ -15,7 +16,24 @@ use crate::authz::{Attributes, Decision};
 use crate::{Operation, Review};
 
 const PODS: GroupResource = GroupResource::of("", "pods");
+const SERVICES: GroupResource = GroupResource::of("", "services");
 const SYSTEM: &str = "kube-system";
+
+/// The access to the nodes that a tenant would be refused if they created this pod, workload or Service.
+pub fn node_access(object: &Object) -> Option<String> {
+    // Each kind with a pod or a template has a regular plural.
+    let plural = format!("{}s", object.kind.kind.to_lowercase());
+    let resource = GroupResource { group: object.kind.group.clone(), resource: plural.into() };
+    added(&resource, object, None)
+}
+
+fn added(resource: &GroupResource, object: &Object, old: Option<&Object>) -> Option<String> {
+    match subject(object, resource) {
+        Some(pod) => added_to_pod(&pod, old.and_then(|old| subject(old, resource))),
+        None if *resource == SERVICES => added_to_service(Service::from_ref(object), old.map(Service::from_ref)),
+        None => None,
+    }
+}
 
 impl PodSecurity {
     pub(super) async fn judge_author(&self, review: &Review) -> Result<(), Status> {
@@ -24,17 +42,9 @@ impl PodSecurity {
         let Some(object) = review.object.as_ref().filter(|_| is_write && review.rounds.number() == 0) else {
             return Ok(());
         };
-        let (resource, old) = (review.group_resource(), review.old.as_deref());
-        let pod = subject(object, &resource);
-        let added = match &pod {
-            Some(pod) => added_to_pod(pod, old.and_then(|old| subject(old, &resource))),
-            None if review.is_of("", "services") => {
-                added_to_service(Service::from_ref(object), old.map(Service::from_ref))
-            }
-            None => None,
-        };
-        let Some(added) = added else { return Ok(()) };
-        let runtime_class = pod.and_then(|pod| PodSpec::from_map(pod.spec).runtime_class_name());
+        let resource = review.group_resource();
+        let Some(added) = added(&resource, object, review.old.as_deref()) else { return Ok(()) };
+        let runtime_class = subject(object, &resource).and_then(|pod| PodSpec::from_map(pod.spec).runtime_class_name());
         if self.exemption(review, runtime_class.unwrap_or_default()).is_some() || self.has_it_anyway(review).await? {
             return Ok(());
         }

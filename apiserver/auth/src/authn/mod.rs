@@ -63,21 +63,28 @@ pub struct Refused {
     pub reason: String,
     /// Whether it was valid and has been taken away. An expiry or an outage is no such thing.
     pub is_revoked: bool,
+    /// Whether it could not be checked, so that the client should keep it and try again.
+    pub is_undecided: bool,
 }
 
 impl Refused {
     fn because(reason: impl fmt::Display) -> Refused {
-        Refused { reason: reason.to_string(), is_revoked: false }
+        Refused { reason: reason.to_string(), is_revoked: false, is_undecided: false }
     }
 
     fn revoked(reason: impl fmt::Display) -> Refused {
         Refused { is_revoked: true, ..Refused::because(reason) }
     }
 
+    fn undecided(reason: impl fmt::Display) -> Refused {
+        Refused { is_undecided: true, ..Refused::because(reason) }
+    }
+
     /// The refusals of several authenticators as one.
     fn joined(all: Vec<Refused>) -> Refused {
         let is_revoked = all.iter().any(|it| it.is_revoked);
-        Refused { reason: fairlead_api::field::join(all.into_iter().map(|it| it.reason)), is_revoked }
+        let is_undecided = all.iter().any(|it| it.is_undecided);
+        Refused { reason: fairlead_api::field::join(all.into_iter().map(|it| it.reason)), is_revoked, is_undecided }
     }
 }
 

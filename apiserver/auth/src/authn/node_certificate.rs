@@ -1,15 +1,19 @@
 //! Ends the certificates of a deleted Node, and those that are not of the machine that has the name now.
 //!
-//! A Node may name its machine's key, and `fairlead server` records each deletion. Without either, any valid certificate counts.
+//! A Node may name its machine's key, and a cluster of `fairlead server` records each deletion. Without either, any valid certificate
+//! counts. While the store is away the caches' last state decides. A certificate that cannot be checked is neither accepted nor
+//! rejected: its client is told to try again.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use fairlead_api::gvk::GroupResource;
-use fairlead_api::object::Object;
 use fairlead_api::status::Status;
 use fairlead_tls::Certificate;
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::{ConfigMap, Node};
+use fairlead_typed::well_known::{NODE_KEY, NodeDeletion, SYSTEM};
 use sha2::{Digest as _, Sha256};
 
 use super::certificate::Certificates;
@@ -19,14 +23,10 @@ use crate::objects::Objects;
 
 static NODES: GroupResource = GroupResource::of("", "nodes");
 static CONFIG_MAPS: GroupResource = GroupResource::of("", "configmaps");
-/// The annotation with the SHA-256 of the machine's public key, in hex.
-const NODE_KEY: &str = "fairlead.io/node-key";
-/// With a Node's name, that of the ConfigMap in `kube-system` that records its deletion.
-const DELETED: &str = "fairlead-deleted-node.";
 const ACCEPTED_FOR: Duration = Duration::from_secs(5);
 const ACCEPTED_MAX: usize = 16_384;
-/// A store that is away must not hold up the nodes' reads from the caches.
-const LOOKUP_WITHIN: Duration = Duration::from_secs(1);
+/// The client is then told to try again, which a request without a deadline would otherwise never be.
+const LOOKUP_WITHIN: Duration = Duration::from_secs(10);
 
 /// [`Certificates`], with the further checks for those of nodes.
 #[derive(Debug)]
@@ -48,25 +48,31 @@ impl NodeCertificates {
             true => self.objects.get_live(resource, namespace, name).await,
             false => self.objects.get(resource, namespace, name).await,
         };
-        let node = read(&NODES, "", name).await?;
-        if let Some(record) = read(&CONFIG_MAPS, "kube-system", &format!("{DELETED}{name}")).await? {
-            // Once a machine has been admitted for the name again, only that one may register.
-            let admitted = record.fields.map("data").and_then(|data| data.text("key"));
-            if admitted.is_none_or(|admitted| node.is_none() && admitted != key) {
-                return Ok(Some(format!(
-                    "the Node {name} was deleted, as the ConfigMap kube-system/{DELETED}{name} records"
-                )));
-            }
+        let (node, record_name) = (read(&NODES, "", name).await?, NodeDeletion::name(name));
+        let node = node.as_deref().map(Node::from_ref);
+        let record = read(&CONFIG_MAPS, SYSTEM, &record_name).await?;
+        let deletion = record.map(|record| NodeDeletion::read(ConfigMap::from_ref(&record)));
+        // Once a machine has been admitted for the name again, only that one may register.
+        if let Some(deletion) = deletion.filter(|deletion| deletion.is_in_effect(node))
+            && deletion.key.is_none_or(|admitted| node.is_none() && admitted != key)
+        {
+            return Ok(Some(format!("the Node {name} was deleted, as the ConfigMap {SYSTEM}/{record_name} records")));
         }
-        let names_another =
-            |it: Arc<Object>| it.annotations().any(|(annotation, named)| annotation == NODE_KEY && named != key);
-        Ok(node.is_some_and(names_another).then(|| format!("the Node {name} names another key in {NODE_KEY}")))
+        let names_another = node.and_then(|node| node.annotation(NODE_KEY)).is_some_and(|named| named != key);
+        Ok(names_another.then(|| format!("the Node {name} names another key in {NODE_KEY}")))
     }
 
-    /// The store confirms what the caches say, since those may be behind.
-    async fn confirmed_objection(&self, name: &str, key: &str) -> Option<String> {
-        self.objection(name, key, false).await.ok()??;
-        self.objection(name, key, true).await.ok()?
+    /// The caches may be behind, so only the store rejects a certificate.
+    async fn check(&self, name: &str, key: &str, may_use_caches: bool) -> Result<(), Refused> {
+        let lookup = async {
+            if may_use_caches && matches!(self.objection(name, key, false).await, Ok(None)) {
+                return Ok(None);
+            }
+            self.objection(name, key, true).await
+        };
+        let undecided = |cause: &str| Refused::undecided(format_args!("cannot look up the Node {name}: {cause}"));
+        let objection = tokio::time::timeout(LOOKUP_WITHIN, lookup).await.map_err(|_| undecided("timed out"))?;
+        objection.map_err(|status| undecided(&status.message))?.map_or(Ok(()), |why| Err(Refused::revoked(why)))
     }
 }
 
@@ -79,15 +85,15 @@ impl Authenticator for NodeCertificates {
         // From its Node a machine learns that another has the name.
         let reads_own =
             head.method == http::Method::GET && head.uri.path().strip_prefix("/api/v1/nodes/") == Some(node);
+        // A running node registers again at once, before any cache knows of its deletion.
+        let registers = head.method == http::Method::POST && head.uri.path() == "/api/v1/nodes";
         let digest = Key::of([leaf]);
-        if reads_own || self.accepted.get(&digest).is_some() {
+        if reads_own || (!registers && self.accepted.get(&digest).is_some()) {
             return Ok(known);
         }
         let key = Sha256::digest(Certificate::from_der(leaf).map_err(Refused::because)?.public_key_der());
         let key: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
-        if let Ok(Some(objection)) = tokio::time::timeout(LOOKUP_WITHIN, self.confirmed_objection(node, &key)).await {
-            return Err(Refused::revoked(objection));
-        }
+        self.check(node, &key, !registers).await?;
         self.accepted.put(digest, (), ACCEPTED_FOR);
         Ok(known)
     }
@@ -95,10 +101,12 @@ impl Authenticator for NodeCertificates {
 
 #[cfg(test)]
 mod tests {
+    use fairlead_api::object::Object;
     use rcgen::ExtendedKeyUsagePurpose::ClientAuth;
 
     use super::super::certificate::testing::Authority;
     use super::*;
+    use crate::objects::Follower;
     use crate::objects::memory::Memory;
     use crate::objects::testing::object;
 
@@ -125,15 +133,98 @@ mod tests {
         assert_eq!(accepted("/api/v1/pods").await, [true, false, true]);
         assert_eq!(accepted("/api/v1/nodes/a").await, [true, true, true]);
         assert_eq!(accepted("/api/v1/nodes/a/proxy").await, [true, false, true]);
-        let record =
-            format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {DELETED}a, namespace: kube-system}}}}");
-        objects.create(&CONFIG_MAPS, object(&record)).await.unwrap();
-        assert_eq!(accepted("/api/v1/pods").await, [false, false, true]);
+        let uid = objects.get(&NODES, "", "a").await.unwrap().unwrap().uid().to_owned();
+        let mut record = ConfigMap::named(SYSTEM, &NodeDeletion::name("a"));
+        let deletion = NodeDeletion { uid: Some(uid), ..NodeDeletion::default() };
+        deletion.clone().write(&mut record);
+        let record = objects.create(&CONFIG_MAPS, record.into_object()).await.unwrap();
+        assert_eq!(accepted("/api/v1/pods").await, [true, false, true], "the removal may still fail");
         objects.delete(&NODES, "", "a", "").await.unwrap();
-        let mut admitted =
-            (*objects.get(&CONFIG_MAPS, "kube-system", &format!("{DELETED}a")).await.unwrap().unwrap()).clone();
-        admitted.fields.map_entry("data").insert("key", key);
-        objects.update(&CONFIG_MAPS, "", admitted).await.unwrap();
+        let (register, ()) = http::Request::post("/api/v1/nodes").body(()).unwrap().into_parts();
+        assert!(checked.authenticate(&register, &peers[0]).await.unwrap_err().is_revoked);
+        assert_eq!(accepted("/api/v1/pods").await, [false, false, true]);
+        let mut admitted = ConfigMap::from_ref(&record).clone();
+        NodeDeletion { key: Some(key), ..deletion }.write(&mut admitted);
+        objects.update(&CONFIG_MAPS, "", admitted.into_object()).await.unwrap();
         assert_eq!(accepted("/api/v1/pods").await, [true, false, true]);
+        assert!(checked.authenticate(&register, &peers[0]).await.is_ok());
+    }
+
+    /// How a read ends: after some seconds, or with an error.
+    type Lookup = Option<u64>;
+
+    #[derive(Debug)]
+    struct Troubled {
+        objects: Memory,
+        cache: Lookup,
+        store: Lookup,
+    }
+
+    async fn suffer(lookup: Lookup) -> Result<(), Status> {
+        tokio::time::sleep(Duration::from_secs(lookup.ok_or_else(|| Status::service_unavailable("away"))?)).await;
+        Ok(())
+    }
+
+    #[async_trait]
+    impl Objects for Troubled {
+        async fn get(&self, of: &GroupResource, within: &str, name: &str) -> Result<Option<Arc<Object>>, Status> {
+            suffer(self.cache).await?;
+            self.objects.get(of, within, name).await
+        }
+
+        async fn get_live(&self, of: &GroupResource, within: &str, name: &str) -> Result<Option<Arc<Object>>, Status> {
+            suffer(self.store).await?;
+            self.objects.get(of, within, name).await
+        }
+
+        async fn list(&self, of: &GroupResource, within: &str) -> Result<Vec<Arc<Object>>, Status> {
+            self.objects.list(of, within).await
+        }
+
+        async fn create(&self, of: &GroupResource, object: Object) -> Result<Arc<Object>, Status> {
+            self.objects.create(of, object).await
+        }
+
+        async fn update(&self, of: &GroupResource, part: &str, object: Object) -> Result<Arc<Object>, Status> {
+            self.objects.update(of, part, object).await
+        }
+
+        async fn delete(&self, of: &GroupResource, within: &str, name: &str, uid: &str) -> Result<(), Status> {
+            self.objects.delete(of, within, name, uid).await
+        }
+
+        fn follow(&self, of: &GroupResource) -> Box<dyn Follower> {
+            self.objects.follow(of)
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failed_lookup_admits_no_deleted_node_and_rejects_no_healthy_one() {
+        let (authority, objects) = (Authority::new(), Memory::default());
+        let record = ConfigMap::named(SYSTEM, &NodeDeletion::name("deleted"));
+        objects.create(&CONFIG_MAPS, record.into_object()).await.unwrap();
+        let (head, ()) = http::Request::get("/api/v1/pods").body(()).unwrap().into_parts();
+        for (cache, store, expected) in [
+            (Some(0), None, ["accepted", "undecided"]),
+            (Some(0), Some(3_600), ["accepted", "undecided"]),
+            (Some(0), Some(2), ["accepted", "revoked"]),
+            (Some(2), Some(2), ["accepted", "revoked"]),
+            (None, Some(0), ["accepted", "revoked"]),
+            (None, None, ["undecided", "undecided"]),
+            (Some(3_600), Some(0), ["undecided", "undecided"]),
+        ] {
+            let troubled = Arc::new(Troubled { objects: objects.clone(), cache, store });
+            let checked = NodeCertificates::new(Certificates::new(authority.trusted()), troubled);
+            for (name, expected) in ["system:node:healthy", "system:node:deleted"].into_iter().zip(expected) {
+                let peer = authority.client(name, "system:nodes", 2040, ClientAuth);
+                let found = match checked.authenticate(&head, &peer).await {
+                    Ok(_) => "accepted",
+                    Err(Refused { is_revoked: true, is_undecided: false, .. }) => "revoked",
+                    Err(Refused { is_revoked: false, is_undecided: true, .. }) => "undecided",
+                    Err(other) => panic!("{other}"),
+                };
+                assert_eq!(found, expected, "{name} with the cache {cache:?} and the store {store:?}");
+            }
+        }
     }
 }

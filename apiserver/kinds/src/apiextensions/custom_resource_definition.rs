@@ -108,7 +108,7 @@ impl Strategy for CustomResourceDefinition {
         judge(object, Some(old), Demands::ALL, &mut errors);
         if !errors.is_empty() {
             // Which rules the old one broke too matters only now.
-            errors.clear();
+            errors = Errors::new();
             judge(object, Some(old), Demands::after(old), &mut errors);
         }
         errors

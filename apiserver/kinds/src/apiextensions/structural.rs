@@ -3,7 +3,6 @@
 //!
 //! The rules are those of "Specifying a structural schema" in the Kubernetes documentation.
 
-use fairlead_api::field::Error;
 use fairlead_api::object::{Map, Value};
 
 use super::walk;
@@ -77,9 +76,9 @@ fn refusal_of_one(schema: &Map) -> Option<String> {
 
 /// Reports what is not structural, sorted by message.
 pub(super) fn judge(schema: &Cursor<'_>, errors: &mut Errors) {
-    let first = errors.len();
-    visit(schema, Position::Root, Some(schema), errors);
-    errors[first..].sort_by_cached_key(Error::to_string);
+    let mut own = Errors::new();
+    visit(schema, Position::Root, Some(schema), &mut own);
+    errors.extend(own.sorted());
 }
 
 /// Checks a schema and all below it. `declared` is set for the root and its constraints: the schema that they must stay within.

@@ -2,10 +2,11 @@
 //!
 //! ```
 //! use fairlead_api::object::{Map, Value};
+//! use fairlead_kinds::Errors;
 //! use fairlead_kinds::check::Cursor;
 //!
 //! let spec: Map = [("replicas", -1i64)].into_iter().collect();
-//! let (spec, mut errors) = (Cursor::new("spec", Value::Map(spec)), Vec::new());
+//! let (spec, mut errors) = (Cursor::new("spec", Value::Map(spec)), Errors::new());
 //! let replicas = spec.get("replicas");
 //! if replicas.int() < 0 {
 //!     replicas.invalid(&mut errors, "must be greater than or equal to 0");

@@ -234,7 +234,7 @@ mod tests {
     fn said(rule: impl Fn(&Path, &str, &mut Errors), text: &str) -> String {
         let mut errors = Errors::new();
         rule(&Path::new("x"), text, &mut errors);
-        errors.into_iter().map(|error| error.detail).collect::<Vec<_>>().join("\n")
+        errors.listed().into_iter().map(|error| error.detail).collect::<Vec<_>>().join("\n")
     }
 
     #[test]

@@ -56,7 +56,7 @@ mod tests {
             let (number, mut errors) = (Cursor::new("n", value.clone()), Errors::new());
             valid(&number, &mut errors);
             at_most_all(&number, &mut errors);
-            let details: Vec<_> = errors.into_iter().map(|error| error.detail).collect();
+            let details: Vec<_> = errors.listed().into_iter().map(|error| error.detail).collect();
             assert_eq!((details.join("\n").as_str(), is_zero(&number)), (said, nothing), "{value:?}");
         }
     }

@@ -164,7 +164,7 @@ mod tests {
     fn said(rule: impl Fn(&Cursor<'_>, &mut Errors), value: &str) -> String {
         let mut errors = Errors::new();
         rule(&Cursor::new("x", Value::from(value)), &mut errors);
-        errors.into_iter().map(|error| error.detail).collect::<Vec<_>>().join("\n")
+        errors.listed().into_iter().map(|error| error.detail).collect::<Vec<_>>().join("\n")
     }
 
     #[test]

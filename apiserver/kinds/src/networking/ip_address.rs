@@ -20,7 +20,7 @@ impl Strategy for IpAddress {
     fn name_problems(&self, name: &str, _: bool) -> Vec<String> {
         let mut errors = Errors::new();
         ip::address(&Path::default(), name, &mut errors);
-        errors.into_iter().map(|error| error.detail).collect()
+        errors.listed().into_iter().map(|error| error.detail).collect()
     }
 
     /// What others have letters added to is a whole address here.

@@ -54,7 +54,7 @@ impl Strategy for Binding {
     fn validate_update(&self, context: &Context<'_>, object: &Object, old: &Object) -> Errors {
         // Upstream judges it twice.
         let (errors, role) = (self.validate(context, object), Cursor::field(object, "roleRef"));
-        let mut errors = [errors.clone(), errors].concat();
+        let mut errors = errors.doubled();
         if role.value() != Cursor::field(old, "roleRef").value() {
             let shown = internal::shown("io.k8s.api.rbac.v1.RoleRef", &role);
             errors.push(Error::invalid(role.path(), shown, "cannot change roleRef"));

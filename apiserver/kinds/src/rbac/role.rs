@@ -43,8 +43,7 @@ impl Strategy for Role {
 
     fn validate_update(&self, _: &Context<'_>, object: &Object, old: &Object) -> Errors {
         // Upstream judges it twice.
-        let errors = self.judge(object, Some(old));
-        [errors.clone(), errors].concat()
+        self.judge(object, Some(old)).doubled()
     }
 }
 

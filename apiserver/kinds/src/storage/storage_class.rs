@@ -279,7 +279,7 @@ parameters: {x: yy}
     #[test]
     fn errors_about_duplicate_topologies_are_limited() {
         let terms = vec![fairlead_api::object::Value::Map(Default::default()); 100];
-        let mut errors = Vec::new();
+        let mut errors = crate::Errors::new();
         super::topologies(&super::Cursor::new("terms", terms.into()), &mut errors);
         assert_eq!(errors.len(), 100 * super::DUPLICATE_ERRORS_MAX);
     }

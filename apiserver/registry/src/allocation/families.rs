@@ -172,7 +172,7 @@ pub(super) fn settle(
         let policy = [&new.policy, &stored.policy].into_iter().find(|policy| !policy.is_empty());
         new.policy = policy.map_or(default_policy, String::as_str).to_owned();
         new.write(service);
-        reject(service, fairlead_kinds::service_addresses(service, old))?;
+        reject(service, fairlead_kinds::service_addresses(service, old).listed())?;
 
         // Setting SingleStack is enough to give up the second family: lists that were left as they were are shortened.
         for (list, before) in [(&mut new.all, &stored.all), (&mut new.families, &stored.families)] {

@@ -29,6 +29,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::done::Done;
 use crate::objects::{Change, Objects};
+use crate::registry::storage_version::StorageVersion;
 use crate::registry::{Defined, Stores};
 use model::Resources;
 use webhook::Webhook;
@@ -261,7 +262,8 @@ impl Definitions {
         if is_ending {
             resources.end();
         }
-        let defined = Defined::new(Arc::clone(&resources) as _, resources.served(), Some(resources.stored()));
+        let mut defined = Defined::new(Arc::clone(&resources) as _, resources.served(), Some(resources.stored()));
+        defined.storage_version = StorageVersion::of(&self.stores, &DEFINITIONS, object).ok().map(Arc::new);
         self.stores.publish(&resource, defined);
         known.serving = Some(Serving { object: Arc::clone(object), resources });
     }

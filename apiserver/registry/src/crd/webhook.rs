@@ -210,7 +210,7 @@ fn words(object: &Object, converted: &Object) -> Result<(), String> {
         if let Some((key, _)) = map.iter().find(|(_, value)| value.as_str().is_none()) {
             return Err(format!("metadata.{name}[{key}] must be a string in converted object"));
         }
-        let (whole, mut errors) = (Cursor::field(converted, "metadata"), Vec::new());
+        let (whole, mut errors) = (Cursor::field(converted, "metadata"), fairlead_kinds::Errors::new());
         match name {
             "labels" => metadata::labels(&whole.get(name), &mut errors),
             _ => metadata::annotations(&whole.get(name), &mut errors),

@@ -3,7 +3,7 @@
 //! A custom resource's store is opened from its [`Defined`] alone, never from a `Resource` that a caller holds. So no store has the
 //! model of one state of a CRD and the storage version of another, and none opens for a deleted CRD.
 //! A request may still hold the store of an earlier state. Its [`Tenure`] ends the watches, and rejects writes that no longer fit.
-//! Does not: recall a write that is already on its way to the store.
+//! For a write that is already on its way to the store, see [`StorageVersion`].
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Open;
 use super::model::Model;
+use super::storage_version::StorageVersion;
 use crate::storage::{Collection, Error, Event, Object, Watch};
 
 /// One state of a CRD.
@@ -26,6 +27,8 @@ pub(crate) struct Defined {
     pub(super) served: Vec<Resource>,
     /// The resource that its store is opened for. It need not be served.
     pub(super) stored: Option<Resource>,
+    /// `None` if no CRD in the store defines it.
+    pub(crate) storage_version: Option<Arc<StorageVersion>>,
     /// Set when the CRD has a later state.
     is_replaced: Arc<AtomicBool>,
     /// Shared with the earlier states whose writes this one accepts.
@@ -34,7 +37,14 @@ pub(crate) struct Defined {
 
 impl Defined {
     pub(crate) fn new(model: Arc<dyn Model>, served: Vec<Resource>, stored: Option<Resource>) -> Defined {
-        Defined { model, served, stored, is_replaced: Arc::default(), is_outdated: Arc::default() }
+        Defined {
+            model,
+            served,
+            stored,
+            storage_version: None,
+            is_replaced: Arc::default(),
+            is_outdated: Arc::default(),
+        }
     }
 
     pub(super) fn serves(&self, resource: &Resource) -> bool {
@@ -47,6 +57,7 @@ impl Defined {
         Tenure {
             prefix,
             closed,
+            storage_version: self.storage_version.clone(),
             is_replaced: Arc::clone(&self.is_replaced),
             is_outdated: Arc::clone(&self.is_outdated),
         }
@@ -105,11 +116,16 @@ impl Catalog {
 pub(crate) struct Tenure {
     prefix: Arc<str>,
     closed: CancellationToken,
+    storage_version: Option<Arc<StorageVersion>>,
     is_replaced: Arc<AtomicBool>,
     is_outdated: Arc<AtomicBool>,
 }
 
 impl Tenure {
+    pub(super) fn storage_version(&self) -> Option<&StorageVersion> {
+        self.storage_version.as_deref()
+    }
+
     /// Rejects a write that the CRD no longer allows. The client gets a 429, and its next try finds the new store.
     pub(super) fn check_write(&self) -> Result<(), Error> {
         match self.is_outdated.load(Ordering::SeqCst) {

@@ -123,7 +123,7 @@ impl Store {
         let shown = self.judged_as(place, &object).await?;
         errors.extend(strategy.validate(&context, shown.as_ref().unwrap_or(&object)));
         if !errors.is_empty() {
-            return Err(Status::invalid(&place.kind, object.name(), &errors));
+            return Err(Status::invalid(&place.kind, object.name(), &errors.listed()));
         }
         strategy.warnings(&object, None).into_iter().for_each(|warning| terms.warn(warning));
         let value = self.0.codec.encode_checked(&mut object)?;

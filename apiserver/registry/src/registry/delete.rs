@@ -12,6 +12,7 @@ use fairlead_api::object::Object;
 use fairlead_api::openapi::returns_deleted;
 use fairlead_api::status::{Details, Reason, Status};
 
+use super::adjust::Adjustment;
 use super::deletion::{Ending, Options, end};
 use super::errors::Fault;
 use super::store::{Listing, Store};
@@ -30,8 +31,24 @@ impl Store {
     /// # Errors
     /// The status that the client gets.
     pub async fn delete(&self, place: &Place, terms: &Terms, options: &Options) -> Result<Output, Status> {
+        self.delete_adjusted(place, terms, options, None).await
+    }
+
+    /// Like [`Store::delete`], and changes the object in the write that marks it.
+    ///
+    /// # Errors
+    /// The status that the client gets.
+    #[doc(hidden)]
+    pub async fn delete_adjusted(
+        &self,
+        place: &Place,
+        terms: &Terms,
+        options: &Options,
+        adjustment: Option<Adjustment<'_>>,
+    ) -> Result<Output, Status> {
         let writing = self.writing(place, terms);
-        let mut deleting = Deleting { store: self, writing: &writing, place, terms, options, ending: Ending::Gone };
+        let mut deleting =
+            Deleting { store: self, writing: &writing, place, terms, options, adjustment, ending: Ending::Gone };
         let (key, explain) = (self.key(place)?, |fault| self.about(place, "delete").explain(fault));
         let done = transact(&writing, &key, &Preconditions::default(), &mut deleting).await.map_err(explain)?;
         match deleting.ending {
@@ -44,9 +61,11 @@ impl Store {
             Ending::MarkedAndGone => {
                 let uid = done.object.attributes.uid.as_deref().map(str::to_owned);
                 let revision = options.resource_version.is_some().then_some(done.object.revision);
+                // The mark has passed the fence, and decides the request.
+                let writing = Writing { fence: None, ..writing };
                 let gone = match transact(&writing, &key, &Preconditions { uid, revision }, &mut Finishing).await {
-                    // The deletion has begun. Another client has finished it, or has to because this one no longer leads.
-                    Err(Fault::Storage(Error::NotFound { .. } | Error::Fenced { .. } | Error::Deposed { .. })) => {
+                    // Another client has finished it.
+                    Err(Fault::Storage(Error::NotFound { .. })) => {
                         return Ok(self.farewell(place, done.object));
                     }
                     gone => gone.map_err(explain)?,
@@ -117,6 +136,7 @@ struct Deleting<'d> {
     place: &'d Place,
     terms: &'d Terms,
     options: &'d Options,
+    adjustment: Option<Adjustment<'d>>,
     ending: Ending,
 }
 
@@ -129,6 +149,9 @@ impl Change<Fault> for Deleting<'_> {
         options.check(place, &old)?;
         terms.judge_end(place, &old).await?;
         let (mut object, now) = (Object::clone(&old), store.0.world.now());
+        if let Some(adjust) = self.adjustment {
+            adjust(&mut object)?;
+        }
         if object.deletion_timestamp().is_none() {
             store.strategy().prepare_end(&mut object, now);
         }
@@ -136,10 +159,13 @@ impl Change<Fault> for Deleting<'_> {
             true => namespace::end(store.strategy(), &mut object, options, now),
             false => end(store.strategy(), &mut object, options, now),
         };
+        if matches!(self.ending, Ending::Gone | Ending::MarkedAndGone) {
+            store.before_removal(place, terms, current.revision).await?;
+        }
         self.writing.recording.change((!matches!(self.ending, Ending::Gone)).then_some(&*old), &object);
         Ok(match self.ending {
             // An undecodable object is stored without its invalid values, so that its finalizers and its node can finish it.
-            Ending::Begun if old.decode_error().is_none() => Intent::Keep,
+            Ending::Begun if old.decode_error().is_none() && self.adjustment.is_none() => Intent::Keep,
             Ending::Gone => Intent::Delete,
             Ending::Begun | Ending::Marked | Ending::MarkedAndGone => {
                 Intent::Put { value: store.0.codec.encode(&mut object), ttl: store.0.ttl }

@@ -28,10 +28,12 @@ pub mod gauges;
 pub mod metadata;
 pub mod model;
 mod namespace;
+mod node_deletion;
 mod objects;
 mod recording;
 mod reserve;
 pub mod selector;
+pub(crate) mod storage_version;
 pub mod store;
 pub mod terms;
 mod unreadable;
@@ -42,7 +44,7 @@ mod writing;
 
 pub use fairlead_apiserver_base::world;
 
-use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
 use std::time::Duration;
 
 use fairlead_api::gvk::{GroupResource, GroupVersion};
@@ -139,6 +141,7 @@ struct Open {
 /// All stores, one a resource.
 #[derive(Debug)]
 pub struct Stores {
+    this: Weak<Stores>,
     backend: Arc<dyn Backend>,
     resources: Registry,
     config: Config,
@@ -167,7 +170,8 @@ impl Stores {
 
     /// The same, told how to work, and with a world of its own.
     pub fn with(backend: Arc<dyn Backend>, resources: Registry, config: Config, world: Arc<dyn World>) -> Arc<Stores> {
-        Arc::new(Stores {
+        Arc::new_cyclic(|this| Stores {
+            this: Weak::clone(this),
             backend,
             resources,
             views: Arc::new(Budget::new(config.trees_bytes_max, config.views_bytes_max)),
@@ -402,6 +406,7 @@ impl Stores {
         };
         let is_event = kind.group.is_empty() && kind.kind == "Event";
         let is_service = kind.group.is_empty() && kind.kind == "Service";
+        let is_node = kind.group.is_empty() && kind.kind == "Node";
         let direct =
             Direct::sharing(backend, Arc::new(codec.clone()), Arc::clone(&self.backlogs)).of_collection(&collection);
         let end = self.shutdown.child_token();
@@ -431,6 +436,7 @@ impl Stores {
             views: Arc::clone(&self.views),
             world: Arc::clone(&self.world),
             allocation: is_service.then(|| Arc::clone(&self.allocation)),
+            deletion_records: is_node.then(|| Weak::clone(&self.this)),
             recorder: Arc::clone(&self.recorder),
             followed: cacher.is_some().then(Default::default),
             tenure: custom.map(|defined| defined.tenure(&collection, end.clone())),

@@ -3,7 +3,7 @@
 //! Several versions and even groups may show the same objects, as with events; each request says as what it wants them, and
 //! errors name the resource as the request does.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use fairlead_api::status::Status;
 use fairlead_api::time::Instant;
 use fairlead_kinds::Strategy;
 
+use super::Stores;
 use super::catalog::Tenure;
 use super::codec::Codec;
 use super::conversions;
@@ -53,6 +54,8 @@ pub(crate) struct Parts {
     pub(crate) world: Arc<dyn World>,
     /// What gives them addresses and ports, if they are Services.
     pub(crate) allocation: Option<Allocating>,
+    /// Where their deletions are recorded, if they are Nodes.
+    pub(crate) deletion_records: Option<Weak<Stores>>,
     /// The change journal.
     pub(crate) recorder: SharedRecorder,
     /// `None` without a cache, which would keep the conversions.
@@ -140,7 +143,7 @@ impl Store {
     /// Where a write on these terms happens.
     pub(crate) fn writing<'w>(&'w self, place: &'w Place, terms: &'w Terms) -> Writing<'w> {
         let (storage, tenure) = (&*self.0.storage, self.0.tenure.as_ref());
-        Writing { storage, tenure, terms, recording: Recording::new(self, place, terms) }
+        Writing { storage, tenure, fence: terms.fence.as_ref(), terms, recording: Recording::new(self, place, terms) }
     }
 
     pub(crate) fn about<'p>(&self, place: &'p Place, verb: &'static str) -> About<'p> {

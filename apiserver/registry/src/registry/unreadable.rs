@@ -50,6 +50,7 @@ impl Store {
             if terms.dry_run {
                 return Ok(());
             }
+            self.before_removal(place, terms, revision).await?;
             if let Swapped::Done(_) = self.writing(place, terms).swap(&key, Some(revision), Write::Delete).await? {
                 tracing::warn!(%key, %revision, user = %terms.user.name, "deleted an unreadable object");
                 return Ok(());

@@ -159,6 +159,7 @@ impl Updating<'_> {
         let object = terms.judge(place, Operation::Update, object, Some(&old)).await?;
         self.writing.recording.change(Some(&old), &object);
         if is_ended {
+            store.before_removal(place, terms, current.revision).await?;
             return Ok(Intent::Delete);
         }
         self.telling = store.foretell(self.writing, self.key, &value, object);
@@ -209,7 +210,7 @@ impl Updating<'_> {
         let (judged, before) = (shown.as_ref().unwrap_or(object), before.as_ref().unwrap_or(old));
         errors.extend(strategy.validate_update(&context, judged, before));
         if !errors.is_empty() {
-            return Err(Status::invalid(&self.place.kind, object.name(), &errors));
+            return Err(Status::invalid(&self.place.kind, object.name(), &errors.listed()));
         }
         strategy.warnings(object, Some(old)).into_iter().for_each(|warning| self.terms.warn(warning));
         Ok(())

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use super::catalog::Tenure;
+use super::fence::Fence;
 use super::recording::Recording;
 use super::terms::Terms;
 use crate::storage::{
@@ -19,6 +20,7 @@ use crate::storage::{
 pub(crate) struct Writing<'w> {
     pub(crate) storage: &'w dyn Storage,
     pub(crate) tenure: Option<&'w Tenure>,
+    pub(crate) fence: Option<&'w Fence>,
     pub(crate) terms: &'w Terms,
     pub(crate) recording: Recording<'w>,
 }
@@ -53,10 +55,17 @@ impl Storage for Writing<'_> {
         if self.terms.dry_run {
             return self.pretend(key, expected).await;
         }
+        let definition = self.tenure.and_then(Tenure::storage_version).filter(|_| write != Write::Delete);
         let commit = self.recording.begin(expected, &write);
-        let outcome = match &self.terms.fence {
-            Some(fence) => fence.swap(self.storage, key, expected, write).await,
-            None => self.storage.swap(key, expected, write).await,
+        let outcome = match (self.fence, definition) {
+            // A transaction compares only one further key.
+            (Some(fence), Some(definition)) => match definition.confirm().await {
+                Ok(_) => fence.swap(self.storage, key, expected, write).await,
+                Err(error) => Err(error),
+            },
+            (Some(fence), None) => fence.swap(self.storage, key, expected, write).await,
+            (None, Some(definition)) => definition.swap(self.storage, key, expected, write).await,
+            (None, None) => self.storage.swap(key, expected, write).await,
         };
         commit.finish(&outcome);
         outcome

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! pending, finished or ending ─▶ deleted at once
-//! covered by one budget ─▶ one disruption less in its status ─▶ marked as disrupted ─▶ deleted
+//! covered by one budget ─▶ one disruption less in its status ─▶ marked as disrupted and deleted, in one write
 //! ```
 //! Source: k8s.io/kubernetes `pkg/registry/core/pod/storage/eviction.go`.
 
@@ -175,19 +175,12 @@ impl Evicting<'_> {
         }
     }
 
-    async fn mark_and_delete(&self, mut options: Options) -> Result<(), Status> {
-        if !self.terms.dry_run {
-            let now = self.store.now();
-            let mark = |pod: &mut Object| {
-                options.check(&self.place, pod)?;
-                condition::set(pod, "DisruptionTarget", "EvictionByEvictionAPI", "Eviction API: evicting", now);
-                Ok(())
-            };
-            let marked = self.store.adjust(&self.place, &self.terms, &mark).await?;
-            if options.resource_version.is_some() {
-                options.resource_version = Some(marked.revision.to_string());
-            }
-        }
-        self.store.delete(&self.place, &self.terms, &options).await.map(drop)
+    async fn mark_and_delete(&self, options: Options) -> Result<(), Status> {
+        let now = self.store.now();
+        let mark = |pod: &mut Object| {
+            condition::set(pod, "DisruptionTarget", "EvictionByEvictionAPI", "Eviction API: evicting", now);
+            Ok(())
+        };
+        self.store.delete_adjusted(&self.place, &self.terms, &options, Some(&mark)).await.map(drop)
     }
 }

@@ -411,4 +411,17 @@ mod tests {
         let deleted = change(event(EventType::Delete, kv(0, 4, ""), Some(kv(2, 3, "b")))).unwrap();
         assert_eq!((deleted.created, deleted.value, deleted.revision), (false, None, Revision::new(4)));
     }
+
+    #[test]
+    fn a_message_that_the_transport_refuses_is_too_large_and_a_busy_store_is_not() {
+        for (message, is_too_large) in [
+            (TOO_LARGE, true),
+            ("grpc: received message larger than max (2500000 vs. 2097152)", true),
+            ("etcdserver: too many requests", false),
+        ] {
+            let code = tonic::Code::ResourceExhausted;
+            let refused = etcd::Error::Refused { endpoint: String::new(), code, message: message.to_owned() };
+            assert_eq!(matches!(write_error(refused), Error::RequestTooLarge), is_too_large, "{message}");
+        }
+    }
 }

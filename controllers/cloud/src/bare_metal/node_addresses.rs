@@ -15,6 +15,7 @@ use fairlead_services::{USED_PORTS, is_port_taken, service_of, slices_of};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{LoadBalancerIngress, LoadBalancerStatus, Node, PortStatus, Service};
 use fairlead_typed::discovery_v1::EndpointSlice;
+use fairlead_typed::well_known::NODE_KEY;
 
 use super::ingress_ports;
 use super::plan::requested;
@@ -23,8 +24,6 @@ use crate::service::{BY_TYPE, is_backend, is_load_balancer};
 
 /// Once a Node has this label, only those with the value `true` are used.
 const ENABLE_LABEL: &str = "svccontroller.k3s.cattle.io/enablelb";
-/// The nodes that have this annotation also publish their ports.
-const NODE_KEY: &str = "fairlead.io/node-key";
 const NODES_MAX: usize = 32;
 
 type Port<'a> = (&'a str, i64);
@@ -72,6 +71,7 @@ fn used_on<'a>(node: &Node, service: &Service, ports: &[Port<'a>]) -> Option<Por
         Some(used) => is_port_taken(used, port.1, port.0, service.namespace()),
         // It is about to say.
         None => {
+            // The nodes that have this annotation also publish their ports.
             node.annotation(NODE_KEY).is_some()
                 && !(is_served_at(service, node) && claimed(service).any(|it| it == *port))
         }

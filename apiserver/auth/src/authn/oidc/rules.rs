@@ -205,7 +205,9 @@ impl Checker<'_> {
         for (at, mapping) in mappings.extra.iter().enumerate() {
             let (path, key) = (path.child("extra").index(at), mapping.key.as_str());
             let key_path = path.child("key");
-            domains::prefixed_path(&Cursor::new(&key_path.to_string(), key.into()), self.errors);
+            let mut errors = fairlead_kinds::Errors::new();
+            domains::prefixed_path(&Cursor::new(&key_path.to_string(), key.into()), &mut errors);
+            self.errors.extend(errors.listed());
             if key.to_lowercase() != key {
                 self.invalid(&key_path, key, "must be lowercase");
             }

@@ -59,7 +59,10 @@ impl Default for Rbac {
 
 impl Rbac {
     /// Keeps up with the objects until `shutdown`. Must run for decisions to be anything but no.
+    ///
+    /// Each call lists them anew, and [`Rbac::ready`] then waits for those lists.
     pub async fn follow(&self, objects: &dyn Objects, shutdown: &CancellationToken) {
+        self.heard.send_replace([false; 4]);
         let mut followers = FOLLOWED.each_ref().map(|(resource, ..)| objects.follow(resource));
         loop {
             let [cluster_roles, cluster_role_bindings, roles, role_bindings] = &mut followers;

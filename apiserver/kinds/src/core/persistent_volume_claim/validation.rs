@@ -51,7 +51,7 @@ fn annotation<'o>(object: &'o Object, name: &str) -> Option<&'o str> {
 pub(super) fn changed(object: &Object, old: &Object) -> Errors {
     // Upstream judges it twice.
     let errors = claim(object, Some(old));
-    let mut errors = [errors.clone(), errors].concat();
+    let mut errors = errors.doubled();
     let (mut now, mut was) = (spec_of(object), spec_of(old));
     same_sources(&mut was);
     class_changed(object, old, &mut now, &was, &mut errors);

@@ -23,7 +23,7 @@ pub(super) fn updated(object: &Object, old: &Object, errors: &mut Errors) {
         () => "",
     };
     if !refused.is_empty() {
-        *errors = vec![Error::forbidden(&Path::default(), refused)];
+        *errors = [Error::forbidden(&Path::default(), refused)].into();
         return;
     }
     let status = Cursor::field(old, "status");

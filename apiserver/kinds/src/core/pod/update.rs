@@ -150,7 +150,7 @@ pub(super) fn ephemeral(object: &Object, old: &Object, errors: &mut Errors) {
         .metadata()
         .is_some_and(|metadata| metadata.get("annotations").is_some_and(|all| all.at(&[annotations::MIRROR]).is_some()))
     {
-        *errors = vec![Error::forbidden(&Default::default(), "static pods do not support ephemeral containers")];
+        *errors = [Error::forbidden(&Default::default(), "static pods do not support ephemeral containers")].into();
         return;
     }
     let (containers, had) = (spec.get("ephemeralContainers"), before.get("ephemeralContainers"));

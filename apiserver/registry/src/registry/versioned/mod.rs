@@ -1,6 +1,6 @@
 //! Reads of custom resources that a webhook converts. Selectors see each object in the version that the client asked for.
 //!
-//! For lists and watches, an object is converted once for each revision and version. The result stays with the object for as long as that is cached, and
+//! For lists and watches, an object is converted once for each revision and version. The result is reused for [`REUSED_FOR`], and
 //! concurrent readers share one call, which runs in a task of its own so that none of them can stall or cancel it.
 
 mod list;
@@ -27,6 +27,8 @@ const CALL_BYTES_MAX: usize = 1 << 20;
 const FIRST_CALL_OBJECTS: usize = 8;
 /// A call that has taken this long may hang. A later reader's task takes over, and readers that can do without it stop waiting.
 const STALL: Duration = Duration::from_secs(2);
+/// A webhook that returned wrong results may have been repaired by then.
+const REUSED_FOR: Duration = Duration::from_secs(300);
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -62,6 +64,7 @@ impl Task {
 struct Conversion {
     /// From whichever call succeeds first, however late.
     converted: SetOnce<Arc<Object>>,
+    first_claimed: Instant,
     /// The task that has claimed it last.
     task: Mutex<Arc<Task>>,
 }
@@ -86,6 +89,7 @@ impl Versions {
     /// The slot of a version, and whether `own` has hereby got to fill it: it is new, or its task has failed or stalled.
     fn claim(&self, version: &GroupVersion, own: &Arc<Task>) -> (Slot, bool) {
         let mut slots = lock(&self.slots);
+        slots.retain(|(_, slot)| !slot.converted.initialized() || slot.first_claimed.elapsed() < REUSED_FOR);
         if let Some((_, slot)) = slots.iter().find(|(of, _)| of == version) {
             let mut task = lock(&slot.task);
             let takes_over = !slot.converted.initialized() && (task.end.initialized() || task.is_stalled());
@@ -94,7 +98,8 @@ impl Versions {
             }
             return (Arc::clone(slot), takes_over);
         }
-        let slot = Arc::new(Conversion { converted: SetOnce::new(), task: Mutex::new(Arc::clone(own)) });
+        let task = Mutex::new(Arc::clone(own));
+        let slot = Arc::new(Conversion { converted: SetOnce::new(), first_claimed: Instant::now(), task });
         slots.push((version.clone(), Arc::clone(&slot)));
         (slot, true)
     }

@@ -1,6 +1,7 @@
 //! Compares each stored write of a leader with the Lease at that revision.
 //!
-//! A write with a fencing epoch is compared by epoch; any other by the Lease's holder.
+//! A write with a fencing epoch is compared by epoch; any other by the Lease's holder. A forced delete marks its pod and
+//! then removes it, and the mark is what counts.
 
 use super::leases::{identities, is_leader_write, lease_facts};
 use crate::Guarantee;
@@ -27,7 +28,11 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             request.fence.as_ref().map(|(key, _)| key).or_else(|| Some(&run.sender(call)?.election.as_ref()?.lease));
         let (Some(key), Some(reply)) = (key, call.sent) else { continue };
         let Some(epoch) = run.stable_epoch(call.pos, reply.pos) else { continue };
-        let effect = run.effect(call).map(|(_, version)| version);
+        let effect = run.effect(call).map(|(epoch, version)| {
+            let is_marked_for_it = version.deleted && request.force;
+            let mark = epoch.prev(version).filter(|it| is_marked_for_it && it.pos > call.pos);
+            mark.filter(|it| it.old.is_some_and(|old| old.deleted_at != it.object.deleted_at)).unwrap_or(version)
+        });
         let revision = effect.map_or_else(|| epoch.floor(reply.pos), |version| version.revision.saturating_sub(1));
         let Some(version) = epoch.version_at(key_ref(key), revision).filter(|it| !it.deleted) else { continue };
         let Some(lease) = lease_facts(version.object) else { continue };
@@ -93,5 +98,27 @@ mod tests {
             let x = h.write("b", map("x"));
             h.respond(id, 200, |it| it.object = Some(x));
         });
+    }
+
+    #[test]
+    fn forced_delete_counts_when_it_marks_its_pod() {
+        for before in [None, Some(30)] {
+            detects(&GUARANTEE, |h, bad| {
+                h.candidate("a", false);
+                h.candidate("b", false);
+                h.write("a", lease("a", 0));
+                h.put(pod("p").edit(|it| it.deleted_at = before));
+                let id = h.request("a", fairlead_plane_history::Verb::Delete, &pod("p").key, |it| {
+                    (it.fence, it.force) = (Some((lease("", 0).key, 0)), true);
+                });
+                if bad {
+                    h.write("b", lease("b", 1));
+                }
+                h.put(pod("p").edit(|it| it.deleted_at = Some(1)));
+                h.write("b", lease("b", 1));
+                h.remove(pod("p"));
+                h.respond(id, 200, |_| {});
+            });
+        }
     }
 }

@@ -1,0 +1,72 @@
+//! Stores a custom object only while its CRD, as the store has it, names the version in which the object is encoded.
+//!
+//! An apiserver hears of a new storage version late, and a write may be on its way by then. Either would escape a migration.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use fairlead_api::gvk::GroupResource;
+use fairlead_api::object::Object;
+use fairlead_api::status::Status;
+use fairlead_crd::storage_version;
+
+use super::Stores;
+use super::store::Store;
+use crate::storage::{At, Decoded, Error, Key, Revision, Storage, Swapped, Unchanged, Write};
+
+/// The storage version of one state of a CRD.
+#[derive(Debug)]
+pub(crate) struct StorageVersion {
+    definitions: Arc<Store>,
+    key: Key,
+    version: Option<String>,
+    /// The last revision of the CRD that is known to have this version.
+    confirmed: Mutex<Option<Revision>>,
+}
+
+impl StorageVersion {
+    /// `definition` is an object of `resource`.
+    pub(crate) fn of(stores: &Stores, resource: &GroupResource, definition: &Object) -> Result<StorageVersion, Status> {
+        let (definitions, place) = stores.find(resource, "", definition.name())?;
+        let (key, version) = (definitions.key(&place)?, storage_version(definition));
+        Ok(StorageVersion { definitions, key, version, confirmed: Mutex::default() })
+    }
+
+    /// The CRD's current revision, if that has this version. Otherwise the client gets a 429, and repeats its request.
+    pub(super) async fn confirm(&self) -> Result<Revision, Error> {
+        let outdated = || Error::NotReady { prefix: self.key.to_string().into() };
+        let stored = self.definitions.0.storage.get(&self.key, At::MostRecent).await?.object.ok_or_else(outdated)?;
+        if self.last_confirmed() != Some(stored.revision) {
+            let definition = self.definitions.decoded_once(&stored).map_err(|_| outdated())?;
+            if storage_version(&definition) != self.version {
+                return Err(outdated());
+            }
+            *self.confirmed.lock().unwrap_or_else(PoisonError::into_inner) = Some(stored.revision);
+        }
+        Ok(stored.revision)
+    }
+
+    fn last_confirmed(&self) -> Option<Revision> {
+        *self.confirmed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Writes as [`Storage::swap`] does, in a transaction that also compares the CRD.
+    pub(super) async fn swap(
+        &self,
+        storage: &dyn Storage,
+        key: &Key,
+        expected: Option<Revision>,
+        write: Write,
+    ) -> Result<Swapped<Decoded>, Error> {
+        let mut known = self.last_confirmed();
+        loop {
+            let revision = match known.take() {
+                Some(revision) => revision,
+                None => self.confirm().await?,
+            };
+            let definition = Unchanged { key: self.key.clone(), revision };
+            if let Some(swapped) = storage.swap_while(&definition, key, expected, write.clone()).await? {
+                return Ok(swapped);
+            }
+        }
+    }
+}
