@@ -1,10 +1,11 @@
 //! Runs the rules of `why` against a cluster: reads what they ask for until they have a report.
 
 use fairlead_client::rest::{ListOptions, Resource, Selection, chain};
-use fairlead_explain::why::{Connection, Fact, Facts, Query, Report, Survey, Verdict};
+use fairlead_explain::why::{Connection, Fact, Facts, Query, Report, Survey, Upgrade, Verdict};
 
 use fairlead_explain::entry;
 use fairlead_journal::{Effect, Entry};
+use fairlead_typed::authorization_v1::{ResourceAttributes, SubjectAccessReview};
 use fairlead_typed::core_v1::{Namespace, Node};
 
 use crate::{Error, Session, Target};
@@ -64,6 +65,12 @@ pub async fn survey(session: &Session, namespace: &str) -> Report {
     }
     let mut survey = Survey::new(namespace);
     run(session, SURVEY_QUERIES_MAX, &mut |facts| survey.advance(facts)).await
+}
+
+/// Lists the objects of the cluster that an upgrade to this release affects. Failed reads become the report's notes.
+#[fairlead_task::compiled_once]
+pub async fn upgrade(session: &Session, upgrade: Upgrade) -> Report {
+    run(session, SURVEY_QUERIES_MAX, &mut |facts| upgrade.check(facts)).await
 }
 
 type Rules<'a> = &'a mut (dyn FnMut(&mut Facts) -> Result<Report, Box<Query>> + Send);
@@ -138,6 +145,17 @@ async fn read(session: &Session, query: &Query) -> Result<Fact, Error> {
         Query::UnreachableNodes { node } => Ok(unreachable_nodes(session, node).await),
         Query::NodeConnection { node } => {
             Ok(Fact::Lines(connection_failure(session, node).await.into_iter().collect()))
+        }
+        Query::Access { user, groups, verb, group, resource, namespace, name } => {
+            let attributes = ResourceAttributes::default().with_verb(verb).with_group(group).with_resource(resource);
+            let mut review = SubjectAccessReview::default();
+            review.spec_mut().set_user(user);
+            review.spec_mut().set_groups(groups.iter().map(String::as_str));
+            review.spec_mut().set_resource_attributes(attributes.with_namespace(namespace).with_name(name));
+            let review = fairlead_client::typed::Api::new(&session.client).create(&review).await?;
+            Ok(Fact::Lines(
+                review.status().allowed().then(|| review.status().reason().to_owned()).into_iter().collect(),
+            ))
         }
         _ => Err(Error::Invalid(format!("cannot run the query {query:?}"))),
     }

@@ -2,8 +2,9 @@
 
 use std::net::IpAddr;
 
-use fairlead_typed::core_v1::{Namespace, Node, Pod, PodSpec, Service, ServicePort};
+use fairlead_typed::core_v1::{ConfigMap, Namespace, Node, Pod, PodSpec, Service, ServicePort};
 use fairlead_typed::networking_v1::{NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort};
+use fairlead_typed::well_known::{NETWORK_BACKEND, SETTINGS, SYSTEM};
 use fairlead_typed::{IntOrString, Kind as _, List};
 use ipnet::IpNet;
 
@@ -206,8 +207,8 @@ pub(super) fn closed_to_built_in(cx: &Context, service: &Service, port: &Service
     let admits = |peer: &NetworkPolicyPeer| match peer.ip_block() {
         None => may_match(cx, peer, service.namespace(), End { pod: Some(&proxy), address: "" }),
         Some(_) => {
-            let mut tunnels = nodes.iter().filter_map(|node| node.spec().pod_cidr().split_once('/'));
-            nodes.is_empty() || tunnels.any(|(address, _)| may_match(cx, peer, "", End { pod: None, address }))
+            let is_covered = |address| may_match(cx, peer, "", End { pod: None, address });
+            nodes.is_empty() || proxy_addresses(cx, &nodes).into_iter().any(is_covered)
         }
     };
     let advice = "add a rule for this port with the peer {namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: \
@@ -218,6 +219,18 @@ pub(super) fn closed_to_built_in(cx: &Context, service: &Service, port: &Service
         "selectors see the ingress as Traefik in kube-system".to_owned(),
         "an ipBlock must cover the first address of each pod CIDR, or without a tunnel the nodes' addresses".to_owned(),
     ]))
+}
+
+/// The sources of the built-in ingress: the first address of each pod CIDR, or without a tunnel the nodes' addresses. Both count
+/// if the backend is not known, and on a cluster's only node.
+fn proxy_addresses<'f>(cx: &Context, nodes: &[&'f Node]) -> Vec<&'f str> {
+    let settings = cx.aside(|| cx.get::<ConfigMap>(SYSTEM, SETTINGS).found()).filter(|_| nodes.len() > 1);
+    let is_routed =
+        settings.map(|it| matches!(it.data().get(NETWORK_BACKEND), Some("host-gw" | "bgp" | "none" | "cni")));
+    let tunnels = nodes.iter().filter_map(|node| Some(node.spec().pod_cidr().split_once('/')?.0));
+    let own = nodes.iter().flat_map(|node| node.status().addresses()).filter(|it| it.type_() == "InternalIP");
+    let own = own.map(|it| it.address()).filter(|_| is_routed != Some(false));
+    tunnels.filter(|_| is_routed != Some(true)).chain(own).collect()
 }
 
 pub(super) fn policy(cx: &Context, policy: &NetworkPolicy) -> Report {

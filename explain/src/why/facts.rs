@@ -30,6 +30,16 @@ pub enum Query {
     UnreachableNodes { node: String },
     /// One line with the failure if the apiserver cannot connect to the node's port, or none.
     NodeConnection { node: String },
+    /// One line if this user has the right, or none. Here `resource` is only the plural, and `name` may be empty.
+    Access {
+        user: String,
+        groups: Vec<String>,
+        verb: String,
+        group: String,
+        resource: String,
+        namespace: String,
+        name: String,
+    },
 }
 
 /// The result of a [`Query`].

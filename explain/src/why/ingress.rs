@@ -17,7 +17,7 @@ const PROTECTIONS: &str = "auth|limit|snippet|source-range|middleware|security|p
 /// The apiserver's default lifetime of an Event.
 const EVENT_SECONDS: u64 = 3600;
 
-fn paths(ingress: &Ingress) -> impl Iterator<Item = (&str, &HTTPIngressPath)> {
+pub(super) fn paths(ingress: &Ingress) -> impl Iterator<Item = (&str, &HTTPIngressPath)> {
     let rules = ingress.spec().rules().iter().filter_map(|rule| Some((rule.host(), rule.http()?)));
     rules.flat_map(|(host, http)| http.paths().iter().map(move |path| (host, path)))
 }
@@ -26,12 +26,12 @@ fn nginx<'a>(ingress: &'a Ingress, name: &str) -> Option<&'a str> {
     ingress.annotation(&format!("{NGINX}{name}"))
 }
 
-fn class_of(ingress: &Ingress) -> Option<&str> {
+pub(super) fn class_of(ingress: &Ingress) -> Option<&str> {
     ingress.spec().ingress_class_name().or(ingress.annotation("kubernetes.io/ingress.class"))
 }
 
 /// `traefik` without an IngressClass is k3s's name for it.
-fn is_built_in(cx: &Context, ingress: &Ingress) -> bool {
+pub(super) fn is_built_in(cx: &Context, ingress: &Ingress) -> bool {
     let name = class_of(ingress).unwrap_or("fairlead");
     match cx.get::<IngressClass>("", name) {
         Lookup::Found(class) => class.spec().controller() == "fairlead.io/ingress",
@@ -40,10 +40,24 @@ fn is_built_in(cx: &Context, ingress: &Ingress) -> bool {
     }
 }
 
+/// A policy that keeps the built-in ingress from one of the backends.
+pub(super) fn behind_policy(cx: &Context, ingress: &Ingress) -> Option<Report> {
+    backends(ingress).find_map(|backend| {
+        let service = cx.get::<Service>(ingress.namespace(), backend.name()).found()?;
+        let name = backend.port().name();
+        let port = if name.is_empty() { backend.port().number().to_string() } else { name.to_owned() };
+        closed_to_built_in(cx, service, services::find_port(service, &port).next()?)
+    })
+}
+
+fn backends(ingress: &Ingress) -> impl Iterator<Item = &IngressServiceBackend> {
+    let all = paths(ingress).map(|(_, path)| path.backend()).chain(ingress.spec().default_backend());
+    all.filter_map(|backend| backend.service())
+}
+
 pub(super) fn ingress(cx: &Context, ingress: &Ingress) -> Option<Report> {
-    let backends = || paths(ingress).map(|(_, path)| path.backend()).chain(ingress.spec().default_backend());
     let checks: [&dyn Fn() -> Option<Report>; 8] = [
-        &|| best(backends().filter_map(|each| backend(cx, ingress, each.service()?))),
+        &|| best(backends(ingress).filter_map(|each| backend(cx, ingress, each))),
         &|| best(ingress.spec().tls().iter().filter_map(|tls| certificate(cx, ingress, tls))),
         &|| passwords(cx, ingress),
         &|| unserved(cx, ingress),

@@ -35,6 +35,7 @@ mod services;
 mod survey;
 mod templates;
 mod trial;
+mod upgrade;
 mod volumes;
 mod workloads;
 
@@ -48,6 +49,7 @@ pub use facts::{Fact, Facts, Query};
 pub use fix::{Check, Fix, Reference, Risk};
 pub use report::{Finding, Report, Verdict};
 pub use survey::Survey;
+pub use upgrade::Upgrade;
 
 /// Applies the rules for an object's kind.
 fn examine(cx: &Context, object: &Object) -> Option<Report> {
@@ -159,6 +161,8 @@ fn between<'a>(message: &'a str, start: &str, end: &str) -> Option<&'a str> {
 mod ingress_test;
 #[cfg(test)]
 mod rules_test;
+#[cfg(test)]
+mod upgrade_test;
 #[cfg(test)]
 mod verdict_test;
 #[cfg(test)]
