@@ -311,6 +311,9 @@ pub(super) fn volume(cx: &Context, volume: &PersistentVolume) -> Option<Report> 
         ("Failed", _) => {
             Some(problem("ReclaimFailed", format!("the volume cannot be reclaimed: {}", volume.status().message())))
         }
+        ("Pending", _) if !volume.status().reason().is_empty() => {
+            Some(problem("VolumeKept", format!("the volume has no claim: {}", volume.status().message())))
+        }
         ("Released", "Retain") => {
             let summary = "the volume is Released: its claim was deleted, and the policy Retain keeps the claimRef";
             let fix = cx.edit(volume, "name the next claim in claimRef, without a uid").risk(Risk::ExposesData);

@@ -138,10 +138,12 @@ async fn released_volumes_follow_their_policy_through_crashes() {
     let outcome = crash_after_every_write(async |cluster| {
         let policies = [("failing", "Delete"), ("recycled", "Recycle"), ("retained", "Retain"), ("tmp", "Delete")];
         for (name, policy) in policies {
-            let target = format!("claimRef: {{namespace: default, name: {name}, uid: deleted}}");
-            volume(cluster, name, 1, &format!("persistentVolumeReclaimPolicy: {policy}, {target}"));
+            volume(cluster, name, 1, &format!("persistentVolumeReclaimPolicy: {policy}"));
+            claim(cluster, name, 1, &format!("volumeName: {name}"));
         }
         let _running = start(cluster, BINDER, &[]);
+        cluster.advance(30).await;
+        policies.iter().for_each(|(name, _)| cluster.delete::<PersistentVolumeClaim>(name));
         cluster.advance(30).await;
         let released = volumes(cluster);
         let scrubber = cluster.get::<Pod>("recycler-for-recycled");
@@ -153,7 +155,7 @@ async fn released_volumes_follow_their_policy_through_crashes() {
         released
     })
     .await;
-    assert_eq!(outcome, ["failing Failed", "recycled Released", "retained Released"]);
+    assert_eq!(outcome, ["failing Failed", "recycled Released", "retained Released", "tmp Failed"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -167,6 +169,7 @@ status: {phase: Succeeded}",
     ));
     let target = "claimRef: {namespace: default, name: a, uid: gone}";
     volume(&cluster, "v", 1, &format!("persistentVolumeReclaimPolicy: Recycle, {target}"));
+    cluster.edit_status::<PersistentVolume>("v", |volume| volume.status_mut().set_phase("Bound"));
     let _running = start(&cluster, BINDER, &[]);
     cluster.advance(30).await;
     assert_eq!(volumes(&cluster), ["v Released"]);
@@ -197,7 +200,94 @@ async fn a_volume_is_not_released_because_the_cache_lacks_its_claim() {
     assert_eq!(claims(&cluster), ["a Bound tmp"]);
     cluster.delete::<PersistentVolumeClaim>("a");
     cluster.advance(1).await;
-    assert_eq!(volumes(&cluster), [""; 0]);
+    assert_eq!(volumes(&cluster), ["tmp Failed"]);
+    assert!(has_event(&cluster, "VolumeFailedDelete: the files of a hostPath volume are not deleted"));
+}
+
+/// A volume as a provisioner creates it, or as `kubectl get -o yaml` has saved it.
+fn provisioned(cluster: &Cluster, name: &str, policy: &str, claim_uid: &str) {
+    let source =
+        if policy == "Recycle" { "hostPath: {path: /data}" } else { "csi: {driver: example.com, volumeHandle: h}" };
+    cluster.create(parse::<PersistentVolume>(&format!(
+        "metadata: {{name: {name}, annotations: {{pv.kubernetes.io/provisioned-by: example.com}}}}
+spec:
+  capacity: {{storage: 1Gi}}
+  accessModes: [ReadWriteOnce]
+  persistentVolumeReclaimPolicy: {policy}
+  claimRef: {{namespace: default, name: {name}, uid: {claim_uid}}}
+  {source}"
+    )));
+}
+
+fn was_released(cluster: &Cluster) -> bool {
+    cluster.history::<PersistentVolume>().iter().any(|(volume, _)| volume.status().phase() == "Released")
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_saved_volume_is_bound_again_and_released_only_with_that_claim() {
+    let saved_claim = "metadata: {name: v, annotations: {pv.kubernetes.io/bind-completed: 'yes'}}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, volumeName: v}";
+    for (policy, is_claim_first) in [("Delete", false), ("Delete", true), ("Recycle", false), ("Retain", false)] {
+        let outcome = crash_after_every_write(async |cluster| {
+            let _running = start(cluster, BINDER, &[]);
+            let mut steps: [&dyn Fn(); 2] = [&|| provisioned(cluster, "v", policy, "of-another-cluster"), &|| {
+                cluster.create(parse::<PersistentVolumeClaim>(saved_claim));
+            }];
+            steps.rotate_left(is_claim_first.into());
+            for step in steps {
+                step();
+                cluster.advance(30).await;
+            }
+            assert_eq!(cluster.get::<PersistentVolume>("v").status().reason(), "");
+            // The file is applied once more.
+            cluster.edit::<PersistentVolume>("v", |it| it.spec_mut().claim_ref_mut().set_uid("of-another-cluster"));
+            cluster.advance(30).await;
+            assert!(!was_released(cluster) && claims(cluster) == ["v Bound v"], "{policy} {:?}", claims(cluster));
+            cluster.delete::<PersistentVolumeClaim>("v");
+            cluster.advance(30).await;
+            volumes(cluster)
+        })
+        .await;
+        assert_eq!(outcome, ["v Released"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_volume_whose_claim_reference_is_edited_is_not_released() {
+    let cluster = Cluster::new();
+    let _running = start(&cluster, BINDER, &[]);
+    provisioned(&cluster, "a", "Delete", claim(&cluster, "a", 1, "").uid());
+    provisioned(&cluster, "b", "Delete", "of-another-cluster");
+    cluster.advance(30).await;
+    assert_eq!(volumes(&cluster), ["a Bound", "b Pending"]);
+    assert!(has_event(
+        &cluster,
+        "VolumeKept: the data stays, because nothing shows that the claim default/b was deleted"
+    ));
+
+    let of_a = cluster.get::<PersistentVolumeClaim>("a").object_reference();
+    cluster.edit::<PersistentVolume>("b", |it| it.spec_mut().set_claim_ref(of_a.clone()));
+    cluster.advance(30).await;
+    cluster.edit::<PersistentVolume>("a", |it| it.spec_mut().set_claim_ref(of_a.with_name("earlier").with_uid("gone")));
+    cluster.advance(30).await;
+    assert!(!was_released(&cluster) && volumes(&cluster) == ["a Pending", "b Available"], "{:?}", volumes(&cluster));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_volume_that_arrives_too_late_for_its_claim_is_released_and_stays_so() {
+    let cluster = Cluster::new();
+    let _running = start(&cluster, BINDER, &[]);
+    volume(&cluster, "static", 1, "");
+    let [deleted, served] = [("deleted", 9), ("served", 1)].map(|(name, size)| claim(&cluster, name, size, ""));
+    cluster.advance(5).await;
+    cluster.delete::<PersistentVolumeClaim>("deleted");
+    cluster.advance(5).await;
+    provisioned(&cluster, "deleted", "Delete", deleted.uid());
+    provisioned(&cluster, "served", "Delete", served.uid());
+    cluster.advance(5).await;
+    claim(&cluster, "deleted", 1, "volumeName: deleted");
+    cluster.advance(30).await;
+    assert_eq!(volumes(&cluster), ["deleted Released", "served Released", "static Bound"]);
 }
 
 #[tokio::test(start_paused = true)]

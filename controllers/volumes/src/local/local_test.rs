@@ -98,32 +98,27 @@ async fn data_stays_if_it_is_retained_claimed_or_elsewhere() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_volume_from_a_saved_file_keeps_its_data_until_it_is_bound_and_released_here() {
-    let first = Cluster::new();
-    let running = start(&first);
-    let name = claim(&first, "c", "w", "");
-    first.advance(5).await;
-    let mut saved = first.get::<PersistentVolume>(&name);
-    assert!(plan::was_bound(&saved));
-    drop(running);
-
+async fn a_volume_that_the_binder_keeps_is_deleted_without_its_data() {
     let cluster = Cluster::new();
     let _running = start(&cluster);
-    saved.metadata_mut().set_resource_version("");
-    saved.metadata_mut().set_uid("");
-    saved.spec_mut().claim_ref_mut().set_uid("of-the-first-cluster");
-    cluster.create(saved.clone());
-    set_released(&cluster, &name);
+    let name = claim(&cluster, "c", "w", "");
+    cluster.advance(5).await;
+    cluster.delete::<PersistentVolumeClaim>("c");
+    cluster.edit_status::<PersistentVolume>(&name, |volume| volume.status_mut().set_reason("VolumeKept"));
+    cluster.delete::<PersistentVolume>(&name);
     cluster.advance(10).await;
-    let spec =
-        format!("{{volumeName: {name}, accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 1Gi}}}}}}");
-    let again: PersistentVolumeClaim = cluster.create(parse(&format!("metadata: {{name: c}}\nspec: {spec}")));
-    cluster.advance(10).await;
-    assert!(requests(&cluster).is_empty() && has_event(&cluster, "remove spec.claimRef.uid"));
+    assert!(cluster.list::<PersistentVolume>().is_empty() && cluster.requests("PATCH nodes").is_empty());
+}
 
-    cluster.edit::<PersistentVolume>(&name, |volume| volume.spec_mut().set_claim_ref(again.object_reference()));
-    cluster.edit_status::<PersistentVolume>(&name, |volume| volume.status_mut().set_phase("Bound"));
-    cluster.create(PersistentVolume::named("", "by-hand").with_spec(saved.spec().clone()));
+#[tokio::test(start_paused = true)]
+async fn data_stays_while_another_volume_leads_to_it() {
+    let cluster = Cluster::new();
+    let _running = start(&cluster);
+    let name = claim(&cluster, "c", "w", "");
+    cluster.advance(5).await;
+    cluster.create(
+        PersistentVolume::named("", "by-hand").with_spec(cluster.get::<PersistentVolume>(&name).spec().clone()),
+    );
     cluster.advance(5).await;
     cluster.delete::<PersistentVolumeClaim>("c");
     set_released(&cluster, &name);

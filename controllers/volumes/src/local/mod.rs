@@ -3,7 +3,7 @@
 //! A node may neither create volumes nor read released ones, so the two sides talk through the Node. The agent announces its
 //! directory there, and creates a volume's subdirectory when a pod first mounts it. A deletion takes these writes, each of which
 //! follows from the one before: the volume is deleted, but held by a finalizer; the Node gets a request; the agent confirms it;
-//! the finalizer goes; the request goes.
+//! the finalizer goes; the request goes. The binder decides whether a volume is released.
 
 use std::fmt;
 
@@ -41,8 +41,8 @@ const WAITING_BY_CLASS: Index<PersistentVolumeClaim> = Index::new("local-waiting
 enum Work {
     DefaultClass,
     Claim(Key),
-    /// The record that a volume has its claim.
-    Binding(String),
+    /// The record that a volume is retained.
+    Retention(String),
     /// The deletions on a node.
     Node(String),
 }
@@ -52,7 +52,7 @@ impl fmt::Display for Work {
         match self {
             Work::DefaultClass => f.write_str("default class"),
             Work::Claim(key) => write!(f, "claim {key}"),
-            Work::Binding(name) => write!(f, "binding of {name}"),
+            Work::Retention(name) => write!(f, "retention of {name}"),
             Work::Node(name) => write!(f, "node {name}"),
         }
     }
@@ -81,15 +81,11 @@ pub(crate) async fn run(context: Context) -> Result<(), Error> {
         if plan::needs_k3s_class(delta.object()) {
             queue.add(Work::DefaultClass);
         }
-        let volume = delta.object().spec().volume_name();
-        if !volume.is_empty() {
-            queue.add(Work::Binding(volume.to_owned()));
-        }
     });
     let volumes = controller.watch::<PersistentVolume>(|delta, queue| {
         if let Some(node) = plan::node_of(delta.object()) {
             queue.add(Work::Node(node.to_owned()));
-            queue.add(Work::Binding(delta.object().name().to_owned()));
+            queue.add(Work::Retention(delta.object().name().to_owned()));
         }
     });
     let lister = claims.clone();
@@ -110,7 +106,7 @@ impl Reconciler for Provisioner {
         match work {
             Work::DefaultClass => self.ensure_class(writer).await.map(|()| Next::Done),
             Work::Claim(key) => self.provision(key, writer).await.map(|()| Next::Done),
-            Work::Binding(name) => self.record_binding(name, writer).await.map(|()| Next::Done),
+            Work::Retention(name) => self.record_retention(name, writer).await.map(|()| Next::Done),
             Work::Node(name) => self.reclaim(name, writer).await,
         }
     }
@@ -173,19 +169,13 @@ impl Provisioner {
         Ok(())
     }
 
-    async fn record_binding(&self, name: &str, writer: &Writer) -> Result<(), Error> {
+    async fn record_retention(&self, name: &str, writer: &Writer) -> Result<(), Error> {
         let Some(volume) = self.volumes.named("", name).filter(|it| plan::node_of(it).is_some()) else { return Ok(()) };
-        let has_claim = volume.spec().claim_ref().is_some_and(|target| {
-            self.claims.named(target.namespace(), target.name()).is_some_and(|claim| claim.uid() == target.uid())
-        });
-        let annotation = match () {
-            () if has_claim => plan::BINDING,
-            () if plan::is_retained(&volume) && !volume.is_terminating() => plan::RETAINED,
-            () => return Ok(()),
-        };
-        if volume.annotation(annotation) != Some(&plan::binding(&volume)) {
+        let binding = plan::binding(&volume);
+        if plan::is_retained(&volume) && !volume.is_terminating() && volume.annotation(plan::RETAINED) != Some(&binding)
+        {
             let mut recorded = volume.to_mut();
-            recorded.metadata_mut().annotations_mut().insert(annotation, plan::binding(&volume));
+            recorded.metadata_mut().annotations_mut().insert(plan::RETAINED, binding);
             writer.update(&recorded).await?;
         }
         Ok(())
@@ -200,20 +190,19 @@ impl Provisioner {
             let state = known.iter().find(|(each, _)| *each == volume.name()).map(|(_, state)| *state);
             let path = volume.spec().local().map(|source| source.path());
             if !plan::is_reclaimable(volume) {
-                // A volume that is still bound may yet be released with the policy Delete.
-                if !matches!(volume.status().phase(), "Bound" | "Pending") {
+                if !plan::may_be_released(volume) {
                     release_finalizer(volume, writer).await?;
                 }
             } else if state == Some(plan::DELETED) && volume.is_terminating() {
                 release_finalizer(volume, writer).await?;
             } else if state.is_some() && volume.is_terminating() {
                 wanted.push(volume.name());
-            } else if !plan::was_let_go(volume) && volume.is_terminating() {
+            } else if plan::was_retained(volume) && volume.is_terminating() {
                 release_finalizer(volume, writer).await?;
-            } else if !plan::was_let_go(volume) {
+            } else if plan::was_retained(volume) {
                 let message = format!(
-                    "the data stays, because this volume was retained, or was created from a saved file without its claim. To \
-                     bind it again, remove spec.claimRef.uid. To delete the data, set the annotation {}={}",
+                    "the data stays, because this volume was retained. To bind it again, remove spec.claimRef.uid. To \
+                     delete the data, set the annotation {}={}",
                     plan::ABANDONED,
                     volume.uid()
                 );

@@ -23,9 +23,8 @@ pub(super) const DELETE: &str = "Delete";
 pub(super) const DELETED: &str = "Deleted";
 /// On a claim, by the scheduler; on a volume, by the provisioner.
 pub(super) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
-/// On a volume: its own UID and its claim's, once both have existed here. A saved copy that is created again has other UIDs.
-pub(super) const BINDING: &str = "fairlead.io/local-volume-binding";
-/// On a volume, with the same value: it was released under the policy `Retain`. Applying a saved copy would change that policy back.
+/// On a volume: its own UID and its claim's, if it was released under the policy `Retain`. Applying a saved copy would change that
+/// policy back.
 pub(super) const RETAINED: &str = "fairlead.io/local-volume-retained";
 /// On a volume, with its UID: the operator's word that the data may go.
 pub(super) const ABANDONED: &str = "fairlead.io/local-volume-abandoned";
@@ -56,20 +55,19 @@ pub(super) fn is_held(volume: &PersistentVolume) -> bool {
     volume.finalizers().any(|each| each == FINALIZER)
 }
 
-/// The value of [`BINDING`] for the volume's present claim.
+/// The value of [`RETAINED`] for the volume's present claim.
 pub(super) fn binding(volume: &PersistentVolume) -> String {
     format!("{}/{}", volume.uid(), volume.spec().claim_ref().map_or("", |claim| claim.uid()))
 }
 
-/// Without this, a missing claim does not show that its owner has let the data go.
-pub(super) fn was_bound(volume: &PersistentVolume) -> bool {
-    volume.annotation(BINDING) == Some(&binding(volume))
+/// Whether the data was retained when its claim went, and the operator has not given it up since.
+pub(super) fn was_retained(volume: &PersistentVolume) -> bool {
+    volume.annotation(RETAINED) == Some(&binding(volume)) && volume.annotation(ABANDONED) != Some(volume.uid())
 }
 
-/// Whether the data may go with the volume's missing claim.
-pub(super) fn was_let_go(volume: &PersistentVolume) -> bool {
-    volume.annotation(ABANDONED) == Some(volume.uid())
-        || was_bound(volume) && volume.annotation(RETAINED) != Some(&binding(volume))
+/// Whether the binder may still release the volume. It gives a reason to one that it keeps `Pending`.
+pub(super) fn may_be_released(volume: &PersistentVolume) -> bool {
+    volume.status().phase() == "Bound" || volume.status().phase() == "Pending" && volume.status().reason().is_empty()
 }
 
 pub(super) fn is_retained(volume: &PersistentVolume) -> bool {

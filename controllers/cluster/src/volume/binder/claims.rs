@@ -39,7 +39,7 @@ impl Binder {
 
     async fn bind(&self, old: &PersistentVolume, claim: &PersistentVolumeClaim, writer: &Writer) -> Result<(), Error> {
         // A volume that goes to a deleted claim is released at once, and its reclaim policy may destroy its data.
-        if old.spec().claim_ref().is_none_or(|target| target.uid().is_empty()) {
+        if old.spec().claim_ref().is_none_or(|target| target.uid() != claim.uid()) {
             let live = writer.read::<PersistentVolumeClaim>(claim.namespace(), claim.name()).await?;
             if live.is_none_or(|live| live.uid() != claim.uid()) {
                 return Ok(());

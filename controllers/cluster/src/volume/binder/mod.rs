@@ -2,8 +2,12 @@
 //!
 //! A binding takes four writes: the volume's `claimRef`, its phase, the claim's `volumeName`, its phase. The first one decides,
 //! under the volume's resource version, and the others follow from it after any interruption.
+//!
+//! Provisioners and the recycler destroy the data of a volume in the phase `Released`, so this is the one place that decides
+//! whether its owner has let it go. A missing claim does not show that: a volume that is created from a saved file names a claim
+//! that this cluster never had. The proof is the phase `Bound`, since the apiserver drops the status of a new object.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -19,6 +23,7 @@ use fairlead_typed::storage_v1::StorageClass;
 use self::recycler::Recycler;
 use crate::Settings;
 use crate::settings::VolumeSettings;
+use crate::support::lock;
 
 mod claims;
 mod plan;
@@ -27,6 +32,8 @@ mod volumes;
 
 /// Volumes that become available within this time cause one pass over the pending claims of their class.
 const CLASS_BATCH_PERIOD: Duration = Duration::from_millis(100);
+/// Beyond it the oldest is forgotten, and a volume that is provisioned for that claim is kept.
+const UNUSED_CLAIMS_MAX: usize = 4096;
 
 const VOLUMES_BY_CLAIM: Index<PersistentVolume> =
     Index::new("binder-claim", |volume| plan::claim_of(volume).iter().map(Key::to_string).collect());
@@ -72,6 +79,8 @@ struct Binder {
     pods: Lister<Pod>,
     /// The resource version at which each volume was just given to a claim. While the cache shows that, other claims skip it.
     taken: Mutex<HashMap<String, String>>,
+    /// The UIDs of the claims that were deleted before they had a volume. No pod has written to one that arrives for them.
+    unused_claims: Arc<Mutex<VecDeque<String>>>,
     recycler: Recycler,
     settings: VolumeSettings,
     queue: Queue<Work>,
@@ -93,8 +102,14 @@ pub(crate) async fn run(context: Context, settings: Arc<Settings>) -> Result<(),
             queue.add_after(Work::Class(plan::volume_class(volume).to_owned()), CLASS_BATCH_PERIOD);
         }
     });
-    let lister = volumes.clone();
+    let unused_claims = Arc::new(Mutex::new(VecDeque::new()));
+    let (lister, unused) = (volumes.clone(), unused_claims.clone());
     controller.watch::<PersistentVolumeClaim>(move |delta, queue| {
+        if matches!(delta, Delta::Deleted(_)) && delta.object().spec().volume_name().is_empty() {
+            let mut unused = lock(&unused);
+            unused.truncate(UNUSED_CLAIMS_MAX - 1);
+            unused.push_front(delta.object().uid().to_owned());
+        }
         queue.add(Work::Claim(delta.key()));
         for volume in lister.indexed(&VOLUMES_BY_CLAIM, &delta.key().to_string()) {
             queue.add(Work::Volume(volume.name().to_owned()));
@@ -116,6 +131,7 @@ pub(crate) async fn run(context: Context, settings: Arc<Settings>) -> Result<(),
         classes,
         pods,
         taken: Mutex::default(),
+        unused_claims,
         recycler,
         settings: settings.volumes.clone(),
         queue: controller.queue().clone(),
@@ -158,5 +174,6 @@ async fn set_phase(
     }
     volume.status_mut().set_phase(phase);
     volume.status_mut().set_message(message);
+    volume.status_mut().set_reason("");
     Ok(writer.update_status(&volume).await?)
 }

@@ -58,11 +58,19 @@ pub(super) fn claim_of(volume: &PersistentVolume) -> Option<Key> {
     volume.spec().claim_ref().map(|claim| Key::new(claim.namespace(), claim.name()))
 }
 
+pub(super) fn is_released(volume: &PersistentVolume) -> bool {
+    matches!(volume.status().phase(), "Released" | "Failed")
+}
+
 /// Whether the volume is bound to the claim, or reserved for its name.
+///
+/// A claim that is created from a saved file has a new UID. If both still name each other, and the volume was not released in
+/// between, they belong together.
 pub(super) fn points_to(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> bool {
+    let is_restored = claim.spec().volume_name() == volume.name() && !is_released(volume);
     volume.spec().claim_ref().is_some_and(|target| {
         (target.namespace(), target.name()) == (claim.namespace(), claim.name())
-            && ["", claim.uid()].contains(&target.uid())
+            && (is_restored || ["", claim.uid()].contains(&target.uid()))
     })
 }
 

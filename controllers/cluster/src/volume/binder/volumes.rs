@@ -2,15 +2,19 @@
 
 use fairlead_client::cache::Key;
 use fairlead_client::controller::{Error, Next, Writer};
-use fairlead_client::rest::DeleteOptions;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{PersistentVolume, PersistentVolumeClaim};
 
-use super::{Binder, Work, plan, recycler, save, set_phase};
+use super::plan::is_released;
+use super::{Binder, CLAIMS_BY_VOLUME, Work, plan, recycler, save, set_phase};
 use crate::support::{RecorderExt as _, lock};
 
-fn is_released(volume: &PersistentVolume) -> bool {
-    matches!(volume.status().phase(), "Released" | "Failed")
+/// The reason in the status, and of the event, of a volume that lacks its claim and is not released.
+const KEPT: &str = "VolumeKept";
+
+/// Whether the binder has not yet given the volume a phase.
+fn is_new(volume: &PersistentVolume) -> bool {
+    volume.status().phase() == "Pending" && volume.status().reason().is_empty()
 }
 
 impl Binder {
@@ -36,17 +40,23 @@ impl Binder {
         if claim.is_none() && !is_settled {
             // A provisioner can create a volume before the cache has its claim, and releasing it may destroy data.
             let live = writer.read::<PersistentVolumeClaim>(key.namespace(), key.name()).await?;
-            if live.is_some_and(|live| live.uid() == uid) {
+            if live.is_some_and(|live| plan::points_to(&volume, &live)) {
                 return Ok(Next::After(self.settings.sync_period));
             }
         }
-        let Some(claim) = claim else { return self.release(volume, &key, writer).await };
+        let Some(claim) = claim else {
+            if self.was_let_go(&volume, uid) {
+                return self.release(volume, &key, writer).await;
+            }
+            return self.keep(volume, &key, writer).await.map(|()| Next::Done);
+        };
         if claim.spec().volume_name().is_empty() {
             self.report_mode_mismatch(&volume, &claim);
         } else if claim.spec().volume_name() == name {
             set_phase(writer, volume, "Bound", "").await?;
         } else if volume.annotation(plan::PROVISIONED_BY).is_some()
             && volume.spec().persistent_volume_reclaim_policy() == "Delete"
+            && (is_new(&volume) || is_released(&volume))
         {
             // It was provisioned for a claim that found another volume first.
             return self.release(volume, &key, writer).await;
@@ -54,6 +64,35 @@ impl Binder {
             unbind(writer, &volume).await?;
         }
         Ok(Next::Done)
+    }
+
+    /// Whether the volume's claim, which does not exist, is known to have been deleted.
+    fn was_let_go(&self, volume: &PersistentVolume, claim_uid: &str) -> bool {
+        if volume.status().phase() == "Bound" {
+            // An older file that is applied to a bound volume can name an earlier claim.
+            let mut claims = self.claims.indexed(&CLAIMS_BY_VOLUME, volume.name()).into_iter();
+            return !claims.any(|claim| plan::is_bind_completed(&claim) && claim.uid() != claim_uid);
+        }
+        let is_provisioned = volume.annotation(plan::PROVISIONED_BY).is_some();
+        is_released(volume) || is_provisioned && lock(&self.unused_claims).iter().any(|uid| uid == claim_uid)
+    }
+
+    async fn keep(&self, mut volume: PersistentVolume, claim: &Key, writer: &Writer) -> Result<(), Error> {
+        if volume.status().phase() == "Pending" && volume.status().reason() == KEPT {
+            return Ok(());
+        }
+        let name = volume.name().to_owned();
+        let message = format!(
+            "the data stays, because nothing shows that the claim {claim} was deleted in this cluster. The volume is bound \
+             again once that claim has the volumeName {name}, or once you remove spec.claimRef.uid. To apply the reclaim \
+             policy instead, run: kubectl patch pv {name} --subresource=status -p '{{\"status\": {{\"phase\": \"Released\"}}}}'"
+        );
+        volume.status_mut().set_phase("Pending");
+        volume.status_mut().set_reason(KEPT);
+        volume.status_mut().set_message(&message);
+        let kept = writer.update_status(&volume).await?;
+        self.recorder.warning(&kept, KEPT, message);
+        Ok(())
     }
 
     fn report_mode_mismatch(&self, volume: &PersistentVolume, claim: &PersistentVolumeClaim) {
@@ -84,8 +123,8 @@ impl Binder {
         Ok(Next::Done)
     }
 
-    /// External provisioners delete their own volumes. Of the others only a hostPath volume under `/tmp/` can be deleted, and
-    /// only its object: the directory is on a node, not on this machine.
+    /// External provisioners delete their own volumes. No other can be deleted: a hostPath volume names no node, and others
+    /// may share its path.
     async fn delete(&self, volume: PersistentVolume, writer: &Writer) -> Result<(), Error> {
         let is_external = volume.spec().csi().is_some()
             || volume.annotation(plan::MIGRATED_TO).is_some()
@@ -94,14 +133,9 @@ impl Binder {
             return Ok(());
         }
         let message = match volume.spec().host_path().map(|source| source.path()) {
-            Some(path) if path.strip_prefix("/tmp/").is_some_and(|rest| !rest.is_empty()) => {
-                // The policy may have just been changed to Retain.
-                let resource_version = volume.resource_version().to_owned();
-                return Ok(writer
-                    .delete_with(&volume, DeleteOptions { resource_version, ..Default::default() })
-                    .await?);
-            }
-            Some(path) => format!("host_path deleter only supports /tmp/.+ but received provided {path}"),
+            Some(path) => format!(
+                "the files of a hostPath volume are not deleted; remove {path} on its nodes, and delete the volume"
+            ),
             None => format!(
                 "error getting deleter volume plugin for volume {:?}: no deletable volume plugin matched",
                 volume.name()
