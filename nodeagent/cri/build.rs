@@ -8,6 +8,7 @@ fn main() -> std::io::Result<()> {
     println!("cargo:rerun-if-changed={PROTOS}/cri");
     tonic_prost_build::configure()
         .btree_map(".")
+        .extern_path(".runtime.v1.KeyValue", "KeyValue")
         .build_server(false)
         .build_transport(false)
         .emit_rerun_if_changed(false)

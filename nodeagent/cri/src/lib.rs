@@ -8,6 +8,21 @@ pub use runtime::{Connection, Error, Event, Labels, Runtime, Stdio, TerminalSize
 #[allow(missing_docs, clippy::all, reason = "generated")]
 pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/runtime.v1.rs"));
+
+    /// An environment variable. CRI declares its value as a string, which is encoded like bytes. Only the embedded runtime takes
+    /// one that is not UTF-8.
+    #[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
+    pub struct KeyValue {
+        #[prost(string, tag = "1")]
+        pub key: String,
+        #[prost(bytes = "vec", tag = "2")]
+        pub value: Vec<u8>,
+    }
+}
+
+/// A record for a container's log that reports missing lines. `time` is in RFC 3339. The log collector knows it by its end.
+pub fn log_gap(time: &str, cause: &str) -> String {
+    format!("{time} stderr F {cause} [fairlead: log lines are missing here]\n")
 }
 
 /// The labels that the node agent puts on sandboxes and containers. They are the kubelet's, so `crictl` shows the same names.

@@ -129,6 +129,20 @@ async fn drivers_are_registered_rejected_and_forgotten() {
 }
 
 #[tokio::test]
+async fn a_driver_that_requires_it_is_to_be_called_again_and_gets_the_current_secret() {
+    for is_required in [true, false] {
+        let f = Fixture::new(&format!("attachRequired: false, requiresRepublish: {is_required}"));
+        let ((csi, _agent), volume, (pod, directory)) = (f.agent().await, f.cluster.get("v"), f.pod("a"));
+        let publish = async || csi.publish(&pod, &directory, Source::Persistent(&volume, false)).await.unwrap();
+        assert_eq!(publish().await.requires_republish, is_required);
+        f.cluster.delete::<fairlead_typed::core_v1::Secret>("publish");
+        f.cluster.apply("{apiVersion: v1, kind: Secret, metadata: {name: publish}, data: {key: Mw==}}");
+        publish().await;
+        assert_eq!(f.driver.log.lock().unwrap().publishes[1].secrets, strings([("key", "3")]));
+    }
+}
+
+#[tokio::test]
 async fn a_shared_volume_is_staged_after_its_attachment_and_unstaged_by_a_later_agent() {
     let f = Fixture::new("podInfoOnMount: true");
     let (csi, agent) = f.agent().await;

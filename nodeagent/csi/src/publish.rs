@@ -35,6 +35,8 @@ pub struct Published {
     pub read_only: bool,
     /// Whether the caller must apply the pod's `fsGroup`.
     pub needs_ownership: bool,
+    /// Whether the caller must publish it again periodically, so that the driver can refresh its content.
+    pub requires_republish: bool,
 }
 
 pub(crate) type Turn = Arc<OwnedMutexGuard<()>>;
@@ -116,7 +118,13 @@ impl Csi {
             driver.send("/csi.v1.Node/NodePublishVolume", publish).await
         };
         finish(&turn, calls).await?;
-        Ok(Published { path: target, read_only: request.read_only, needs_ownership: request.needs_ownership })
+        let requires_republish = object.is_some_and(|it| it.spec().requires_republish() == Some(true));
+        Ok(Published {
+            path: target,
+            read_only: request.read_only,
+            needs_ownership: request.needs_ownership,
+            requires_republish,
+        })
     }
 
     /// Unpublishes the volumes in a pod's directory, and unstages those that no other pod uses.

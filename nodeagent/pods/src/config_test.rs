@@ -28,7 +28,8 @@ async fn the_environment_has_all_its_sources() {
     let from = "envFrom: [{prefix: M_, configMapRef: {name: m}}]";
     node.run("p", &format!("containers: [{{name: c, image: i, args: ['$(IP)'], {from}, env: [{variables}]}}]")).await;
     let config = node.config("p", "c");
-    let value = |key: &str| config.envs.iter().find(|each| each.key == key).map(|each| each.value.as_str());
+    let value =
+        |key: &str| config.envs.iter().find(|each| each.key == key).map(|each| str::from_utf8(&each.value).unwrap());
     assert_eq!(
         ["B", "LATER", "ABSENT", "MY_DB_PORT_5432_TCP"].map(value),
         [Some("one-$(M_A)-$(LATER)"), Some("4096"), None, Some("tcp://10.0.0.9:5432")]
@@ -207,7 +208,7 @@ fn no_parser_panics() {
     for length in 0..2000 {
         let text: String = (0..length % 20).map(|_| piece()).collect();
         crate::parse_everything(text.as_bytes());
-        assert_eq!(env::expand(&text.replace('$', "$$"), &env::Variables::new()), text);
+        assert_eq!(env::expand(&text.replace('$', "$$"), &env::Variables::new()), text.as_bytes());
     }
 }
 
@@ -306,16 +307,18 @@ async fn a_node_without_the_module_rejects_apparmor_profiles_and_drops_selinux_o
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_secret_that_is_not_text_becomes_a_variable_with_a_warning() {
+async fn a_variable_has_the_bytes_of_its_secret_and_an_argument_must_be_text() {
     let node = TestNode::fake();
-    node.cluster.apply("apiVersion: v1\nkind: Secret\nmetadata: {name: s}\ndata: {k: 5A==}");
-    for (pod, source) in [
-        ("all", "envFrom: [{secretRef: {name: s}}]"),
-        ("one", "env: [{name: k, valueFrom: {secretKeyRef: {name: s, key: k}}}]"),
-    ] {
+    node.cluster.apply("apiVersion: v1\nkind: Secret\nmetadata: {name: s}\ndata: {k: Yf/+eg==}");
+    let (all, one) = ("envFrom: [{secretRef: {name: s}}]", "{name: k, valueFrom: {secretKeyRef: {name: s, key: k}}}");
+    for (pod, source) in
+        [("all", all), ("one", &format!("env: [{one}]")), ("again", &format!("env: [{one}, {{name: k, value: $(k)}}]"))]
+    {
         node.run(pod, &format!("containers: [{{name: c, image: i, {source}}}]")).await;
         node.cluster.advance(1).await;
-        assert!(node.config(pod, "c").envs.iter().any(|it| it.key == "k" && it.value == "\u{fffd}"));
+        assert!(node.config(pod, "c").envs.iter().any(|it| it.key == "k" && it.value == b"a\xff\xfez"), "{pod}");
     }
-    node.assert_event("InvalidVariableValue: key k of Secret s is not valid UTF-8");
+    node.run("argument", &format!("containers: [{{name: c, image: i, args: [$(k)], {all}}}]")).await;
+    node.cluster.advance(1).await;
+    node.assert_event(r#"Failed: Error: a variable in "$(k)" is not valid UTF-8"#);
 }

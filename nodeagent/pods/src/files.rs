@@ -1,8 +1,8 @@
 //! A pod's files on the node: logs and their rotation, termination messages, the saved status of a static pod, and cgroups.
 
 use std::fs;
-use std::io::{self, Read as _, Seek as _, SeekFrom};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -92,6 +92,17 @@ fn rotated(log: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
+/// The name for a log's next rotated file. Readers and the deletion of old files go by the order of these names, so it follows
+/// the last one even if the clock was set back.
+pub(crate) fn next_rotated(log: &Path, now: &str) -> PathBuf {
+    let number = |text: &str| text.replace(|each: char| !each.is_ascii_digit(), "").parse::<u64>().unwrap_or(0);
+    let last = rotated(log).pop().map_or(0, |last| {
+        number(last.to_string_lossy().trim_end_matches(".gz").rsplit('.').next().unwrap_or_default())
+    });
+    let stamp = number(now).max(last + 1);
+    log.with_extension(format!("log.{:08}-{:06}", stamp / 1_000_000, stamp % 1_000_000))
+}
+
 /// Removes the files of a container instance. What stays is removed with the pod.
 pub(crate) fn remove_instance(log: &Path, message: &Path) {
     rotated(log).iter().map(PathBuf::as_path).chain([log, message]).for_each(|path| drop(fs::remove_file(path)));
@@ -108,13 +119,17 @@ pub(crate) fn link_log(settings: &Settings, pod: &Pod, container: &str, id: &str
     }
 }
 
-/// A runtime reopens a log only in a directory that exists.
+/// A runtime reopens a log only in a directory that exists. The new file begins with a report of what went into the deleted one.
 async fn recreate(shared: &Shared, id: &str, log: &Path) -> io::Result<()> {
     let missing: Vec<_> = log.ancestors().skip(1).take_while(|directory| !directory.exists()).collect();
     missing.first().map_or(Ok(()), fs::create_dir_all)?;
+    let report = fairlead_cri::log_gap(&shared.clock.now().format(Precision::Seconds), "the log file was deleted");
+    let created = fs::File::options().append(true).create_new(true).mode(0o640).open(log);
+    let is_created = created.map(|mut file| drop(file.write_all(report.as_bytes()))).is_ok();
     let result = shared.runtime.reopen_container_log(id).await;
     if result.is_err() {
-        // The pod may have been removed meanwhile.
+        // Without a file, the next round tries again. The pod may have been removed meanwhile.
+        drop(is_created.then(|| fs::remove_file(log)));
         missing.iter().for_each(|directory| drop(fs::remove_dir(directory)));
     }
     result.map_err(io::Error::other)
@@ -127,8 +142,7 @@ async fn rotate(shared: &Shared, id: &str, log: &Path) -> io::Result<()> {
         // An earlier process died between renaming and reopening, or something else has removed the file.
         Err(_) => return recreate(shared, id, log).await,
     }
-    let stamp = shared.clock.now().format(Precision::Seconds).replace(['-', ':', 'Z'], "").replace('T', "-");
-    let renamed = log.with_extension(format!("log.{stamp}"));
+    let renamed = next_rotated(log, &shared.clock.now().format(Precision::Seconds));
     fs::rename(log, &renamed)?;
     if let Err(error) = shared.runtime.reopen_container_log(id).await {
         return fs::rename(&renamed, log).and(Err(io::Error::other(error)));

@@ -53,7 +53,7 @@ pub fn parse_everything(bytes: &[u8]) {
     drop(manifest::parse(bytes, "node"));
     drop(image::credentials_in(bytes, &text));
     drop(image::normalized(&text));
-    drop(config::env::expand(&text, &[("A".to_owned(), "$(A)".to_owned())].into()));
+    drop(config::env::expand(&text, &[("A".to_owned(), "$(A)".into())].into()));
     drop(config::env::from_file(&text, "A"));
     drop(config::network::parse_resolv_conf(&text));
     drop(config::security::dotted(&text));

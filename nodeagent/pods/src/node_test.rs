@@ -281,6 +281,32 @@ async fn files_are_written_updated_rotated_and_removed() {
     assert!(crate::files::entries(&node.settings.pod_logs_dir).is_empty());
 }
 
+#[test]
+fn rotated_logs_sort_in_their_order_after_the_clock_is_set_back() {
+    let directory = tempfile::tempdir().unwrap();
+    let rotate = |time: &str| {
+        let path = crate::files::next_rotated(&directory.path().join("0.log"), &format!("2030-01-02T{time}Z"));
+        fs::File::create_new(&path).unwrap();
+        path.extension().unwrap().to_owned()
+    };
+    let stamps = ["05:00:00", "05:00:00", "03:00:00", "06:00:00"].map(rotate);
+    assert_eq!(stamps, ["20300102-050000", "20300102-050001", "20300102-050002", "20300102-060000"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_log_is_replaced_by_one_that_reports_the_gap() {
+    let node = TestNode::with(|_| {});
+    node.run("p", APP).await;
+    let log = node.manager.log_path(node.pod("p").uid(), "c", false).unwrap();
+    fs::write(&log, "").unwrap();
+    node.cluster.advance(30).await;
+    assert_eq!(fs::read_to_string(&log).unwrap(), "");
+    fs::remove_dir_all(log.parent().unwrap()).unwrap();
+    node.cluster.advance(30).await;
+    let text = crate::files::log_tail(&fs::read_to_string(&log).unwrap());
+    assert_eq!(text, "the log file was deleted [fairlead: log lines are missing here]\n");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_pod_cannot_pass_as_static_or_hide() {
     let node = TestNode::fake();
@@ -327,6 +353,24 @@ async fn a_read_only_volume_gets_the_mount_points_of_nested_ones() {
     let volume = std::path::PathBuf::from(&node.config("p", "c").mounts[0].host_path);
     assert_eq!(fs::read_to_string(volume.join("a")).unwrap(), "two");
     assert!(volume.join("x/y").is_dir() && !volume.join("../escaped").exists());
+}
+
+#[tokio::test(start_paused = true)]
+async fn mount_points_among_a_volumes_files_outlast_an_update() {
+    use std::os::unix::fs::MetadataExt as _;
+    let node = TestNode::with(|_| {});
+    node.cluster.apply("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: m}\ndata: {a: one}");
+    let items = "[{key: a, path: sub/a}, {key: a, path: hidden/a}, {key: a, path: hosts}]";
+    let volumes = format!("[{{name: v, configMap: {{name: m, items: {items}}}}}, {{name: e, emptyDir: {{}}}}]");
+    let nested = ["sub/tls", "hidden", "hidden/inner"].map(|path| format!("{{name: e, mountPath: /etc/{path}}}"));
+    let mounts = format!("[{{name: v, mountPath: /etc/}}, {}]", nested.join(", "));
+    node.run("p", &format!("volumes: {volumes}, containers: [{{name: c, image: i, volumeMounts: {mounts}}}]")).await;
+    let volume = std::path::PathBuf::from(&node.config("p", "c").mounts[0].host_path);
+    let points = ["sub/tls", "hidden", "hosts"].map(|path| fs::File::open(volume.join(path)).unwrap());
+    node.cluster.edit::<ConfigMap>("m", |map| map.set_data([("a", "two")]));
+    moment().await;
+    assert!(points.iter().all(|point| point.metadata().unwrap().nlink() > 0) && !volume.join("hidden/inner").exists());
+    assert_eq!(["sub/a", "hidden/a", "hosts"].map(|path| fs::read_to_string(volume.join(path)).unwrap()), ["two"; 3]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -112,7 +112,7 @@ impl Target {
             let result = timeout(limit, Box::pin(self.check_by_network(probe, container))).await;
             return result.unwrap_or_else(|_| Err("context deadline exceeded".into())).map_err(Failure::Unhealthy);
         };
-        let variables = container.env().iter().map(|each| (each.name().to_owned(), each.value().to_owned())).collect();
+        let variables = container.env().iter().map(|each| (each.name().to_owned(), each.value().into())).collect();
         let command = expand_all(action.command().iter(), &variables).map_err(Failure::Errored)?;
         match self.shared.runtime.exec_sync(&self.id, &command, limit).await {
             Ok(response) if response.exit_code == 0 => Ok(()),

@@ -90,6 +90,11 @@ impl Runtime for Remote {
         config: &v1::ContainerConfig,
         sandbox: &v1::PodSandboxConfig,
     ) -> Result<String, Error> {
+        // A runtime rejects other bytes without naming the variable, or replaces them.
+        if let Some(variable) = config.envs.iter().find(|each| str::from_utf8(&each.value).is_err()) {
+            let advice = "which a CRI runtime cannot pass; mount its Secret as a volume";
+            return Err(Error::Unsupported(format!("the variable {:?} is not valid UTF-8, {advice}", variable.key)));
+        }
         let request = v1::CreateContainerRequest {
             pod_sandbox_id: sandbox_id.to_owned(),
             config: Some(config.clone()),

@@ -38,6 +38,8 @@ pub(crate) struct Node {
     pub(crate) cgroups: Cgroup,
     pub(crate) events: broadcast::Sender<Event>,
     pub(crate) execs: Semaphore,
+    /// Apart from `execs`, so that clients cannot hold up probes and hooks.
+    pub(crate) sync_execs: Semaphore,
     /// Stops the tasks that watch shims.
     pub(crate) closed: CancellationToken,
     pub(crate) network: fairlead_cni::Settings,
@@ -115,6 +117,7 @@ impl Node {
             cgroups: Cgroup::root()?,
             events: broadcast::channel(QUEUED_EVENTS).0,
             execs: Semaphore::new(MAX_EXECS),
+            sync_execs: Semaphore::new(MAX_EXECS),
             closed: CancellationToken::new(),
             network: settings.network.clone(),
             host_ports: tokio::sync::Mutex::default(),

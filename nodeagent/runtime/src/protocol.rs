@@ -152,6 +152,9 @@ pub(crate) struct Launch {
 pub(crate) struct Process {
     pub(crate) command: Vec<String>,
     pub(crate) env: BTreeMap<String, String>,
+    /// The exact values of those in `env` that are not UTF-8.
+    #[serde(default)]
+    pub(crate) binary_env: BTreeMap<String, Vec<u8>>,
     pub(crate) working_dir: PathBuf,
     pub(crate) capabilities: Vec<String>,
     pub(crate) seccomp: Option<LinuxSeccomp>,

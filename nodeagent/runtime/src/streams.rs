@@ -1,4 +1,7 @@
 //! Exec and attach. The agent reads and writes the process's pipes or terminal itself, so a slow client delays only its own streams.
+//!
+//! A client gets a command's output until its pipes end, which a child may keep open after the command has exited. Probes, hooks
+//! and terminals end with their process.
 
 use std::future::pending;
 use std::os::fd::{AsFd, OwnedFd};
@@ -19,7 +22,7 @@ use crate::support::{Context, Result, failed};
 const CHUNK: usize = 16 << 10;
 /// Of each stream in `exec_sync`; the rest is discarded.
 const MAX_COLLECTED: u64 = 16 << 20;
-/// A command's children may keep its output open. After its exit, copying stops at a pause this long or after this many bytes.
+/// Output that ends with its process is copied after the exit until a pause this long, or up to this many bytes.
 const LINGER: Duration = Duration::from_millis(500);
 const MAX_AFTER_EXIT: usize = 2 << 20;
 const END_OF_TRANSMISSION: u8 = 4;
@@ -91,8 +94,19 @@ async fn feed(
 
 impl Node {
     pub(crate) async fn exec(&self, container: &Container, command: &[String], stdio: Stdio) -> Result<i32> {
-        container.require_running()?;
         let _permit = self.execs.try_acquire().context("too many commands are running in containers")?;
+        let waits_for_children = !stdio.tty;
+        self.run_command(container, command, stdio, waits_for_children).await
+    }
+
+    async fn run_command(
+        &self,
+        container: &Container,
+        command: &[String],
+        stdio: Stdio,
+        waits_for_children: bool,
+    ) -> Result<i32> {
+        container.require_running()?;
         let pair = rustix::net::socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None);
         let (ours, theirs) = pair.context("failed to create a socket")?;
         let helper = Channel::new(ours)?;
@@ -119,8 +133,12 @@ impl Node {
             exited.cancel();
             Ok(code)
         };
-        let (stdout, stderr) =
-            (copy_output(stdout.as_ref(), stdio.stdout, &exited), copy_output(stderr.as_ref(), stdio.stderr, &exited));
+        let never = CancellationToken::new();
+        let copy = |from, to: Output| {
+            let end = if waits_for_children && to.is_some() { &never } else { &exited };
+            copy_output(from, to, end)
+        };
+        let (stdout, stderr) = (copy(stdout.as_ref(), stdio.stdout), copy(stderr.as_ref(), stdio.stderr));
         tokio::select! {
             biased;
             error = feed(stdio.stdin, stdio.resize, input, stdio.tty, true) => Err(error),
@@ -134,6 +152,7 @@ impl Node {
         command: &[String],
         timeout: Duration,
     ) -> Result<v1::ExecSyncResponse> {
+        let _permit = self.sync_execs.try_acquire().context("too many probes and hooks are running in containers")?;
         let collect = |mut from: tokio::io::DuplexStream| async move {
             let mut bytes = Vec::new();
             (&mut from).take(MAX_COLLECTED).read_to_end(&mut bytes).await.context("failed to read the output")?;
@@ -142,8 +161,9 @@ impl Node {
         };
         let (stdout, stderr) = (tokio::io::duplex(CHUNK), tokio::io::duplex(CHUNK));
         let stdio = Stdio { stdout: Some(Box::new(stdout.0)), stderr: Some(Box::new(stderr.0)), ..Stdio::default() };
-        let run =
-            async { tokio::try_join!(self.exec(container, command, stdio), collect(stdout.1), collect(stderr.1)) };
+        let run = async {
+            tokio::try_join!(self.run_command(container, command, stdio, false), collect(stdout.1), collect(stderr.1))
+        };
         let result = if timeout.is_zero() { Ok(run.await) } else { tokio::time::timeout(timeout, run).await };
         let (exit_code, stdout, stderr) =
             result.map_err(|_| Error::Timeout(format!("command {command:?} timed out after {timeout:?}")))??;

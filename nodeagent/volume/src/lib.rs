@@ -6,6 +6,7 @@
 
 mod atomic;
 mod content;
+mod disks;
 pub mod downward;
 mod host;
 mod local;
@@ -13,6 +14,7 @@ mod metrics;
 mod mounted_volumes;
 mod mounts;
 mod nfs;
+mod options;
 mod ownership;
 mod plugins;
 mod pod;
@@ -29,7 +31,7 @@ pub use mounts::remove_tree;
 pub use plugins::Plugins;
 pub use pod::{Mounted, PodVolumes, tear_down};
 pub use sources::{SourceCache, Sources, retry_forbidden};
-pub use subpath::{bind_sub_path, read_beneath};
+pub use subpath::read_beneath;
 pub use usage::{Usage, directory_usage, volume_usage};
 
 /// Runs file system work off the async threads.
@@ -42,6 +44,8 @@ pub async fn blocking<T: Send + 'static>(
     fairlead_task::spawn_blocking(work).await.map_err(std::io::Error::other)?
 }
 
+#[cfg(test)]
+mod mount_test;
 #[cfg(test)]
 mod ownership_test;
 #[cfg(test)]

@@ -4,7 +4,8 @@
 //! can be deleted, whatever a PersistentVolume says.
 //!
 //! A directory is created once. A restored cluster may have a volume whose data is gone, so the node remembers its deletions, and
-//! creates no directory for a volume that was provisioned before the node lost its records.
+//! creates no directory for a volume that was provisioned before the node lost or forgot its records. It forgets a generation of
+//! deletions at a time, and each volume carries the generation in which it was provisioned.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, DirBuilder, Permissions};
@@ -22,18 +23,20 @@ use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Node, PersistentVolume};
 use tokio::sync::watch;
 
-use crate::{blocking, mounts, ownership};
+use crate::{blocking, disks, mounts, ownership};
 
 /// A label for the class's topology, and an annotation with the directory.
 const OFFER: &str = "fairlead.io/local-volumes";
 const REQUEST_PREFIX: &str = "local-volume.fairlead.io/";
-/// On the Node, and copied to each new volume by the provisioner: the ID of the node's records in [`MARKERS`].
+/// On the Node, and copied to each new volume by the provisioner: the ID of the node's records in [`MARKERS`], and
+/// after a slash their generation, unless that is 0.
 const RECORDS: &str = "fairlead.io/local-volume-records";
 const MARKERS: &str = "created-volumes";
-/// In [`MARKERS`]: the file with that ID, and the directory with the markers of deleted volumes.
+/// In [`MARKERS`]: the file with that ID, and the directory with the markers of deleted volumes, which after generation 0 has
+/// the generation as its extension.
 const ID_FILE: &str = "id";
 const DELETED: &str = "deleted";
-/// The oldest deletions are forgotten beyond this number.
+/// The deletions of one generation. The last two generations are remembered.
 const DELETED_MAX: usize = 10_000;
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
@@ -55,7 +58,7 @@ pub(crate) fn provisioned(volume: &PersistentVolume, node: Option<&Node>) -> Opt
     is_ours.then(|| Provisioned { path, records: volume.annotation(RECORDS).map(str::to_owned) })
 }
 
-fn markers(root: &Path) -> io::Result<PathBuf> {
+pub(crate) fn markers(root: &Path) -> io::Result<PathBuf> {
     DirBuilder::new().recursive(true).mode(0o750).create(root.join(MARKERS)).map(|()| root.join(MARKERS))
 }
 
@@ -76,18 +79,35 @@ fn ensure_records_id(root: &Path, new: String) -> io::Result<String> {
     [&file, &root.join(MARKERS)].into_iter().try_for_each(|path| fs::File::open(path)?.sync_all()).map(|()| new)
 }
 
-/// Records that a volume is deleted, and forgets all but the newest `count_max` deletions.
+/// The value of [`RECORDS`] for new volumes.
+pub(crate) fn current_records(root: &Path, new_id: String) -> io::Result<String> {
+    let (id, generation) = (ensure_records_id(root, new_id)?, generation(root)?);
+    Ok(if generation == 0 { id } else { format!("{id}/{generation}") })
+}
+
+fn deletions(root: &Path, generation: u64) -> PathBuf {
+    root.join(MARKERS).join(if generation == 0 { DELETED.to_owned() } else { format!("{DELETED}.{generation}") })
+}
+
+fn generation(root: &Path) -> io::Result<u64> {
+    fs::read_dir(markers(root)?)?.try_fold(0, |newest, entry| {
+        let name = entry?.file_name();
+        let number = name.to_str().and_then(|name| name.strip_prefix(DELETED)?.strip_prefix('.')?.parse().ok());
+        Ok(newest.max(number.unwrap_or(0)))
+    })
+}
+
+/// Records that a volume is deleted, in a new generation if the current one has `count_max` deletions.
 pub(crate) fn record_deletion(root: &Path, name: &str, count_max: usize) -> io::Result<()> {
-    let directory = markers(root)?.join(DELETED);
-    fs::create_dir_all(&directory)?;
-    let mut others = fs::read_dir(&directory)?.collect::<io::Result<Vec<_>>>()?;
-    others.retain(|entry| entry.file_name() != name);
-    if others.len() >= count_max {
-        others.sort_by_cached_key(|entry| entry.metadata().and_then(|it| it.modified()).ok());
-        others[..=others.len() - count_max].iter().try_for_each(|entry| fs::remove_file(entry.path()))?;
+    let mut current = generation(root)?;
+    if fs::read_dir(deletions(root, current)).is_ok_and(|entries| entries.count() >= count_max) {
+        current += 1;
     }
+    let directory = deletions(root, current);
+    fs::create_dir_all(&directory)?;
     fs::write(directory.join(name), "")?;
-    fs::File::open(directory)?.sync_all()
+    [directory, root.join(MARKERS)].iter().try_for_each(|path| fs::File::open(path)?.sync_all())?;
+    current.checked_sub(2).map_or(Ok(()), |forgotten| mounts::remove_tree(&deletions(root, forgotten)))
 }
 
 /// Any user of a container may write to the directory; its parent keeps the node's users out.
@@ -154,10 +174,17 @@ pub(crate) fn add_user(root: &Path, in_pod: &Path, is_exclusive: bool) -> io::Re
 
 /// Why a volume without a directory is not a new one, if it has no marker either.
 fn cause_of_loss(root: &Path, volume: &Provisioned) -> io::Result<Option<&'static str>> {
-    if root.join(MARKERS).join(DELETED).join(volume.path.file_name().unwrap_or_default()).try_exists()? {
+    let (current, name) = (generation(root)?, volume.path.file_name().unwrap_or_default());
+    let oldest = current.saturating_sub(1);
+    let records = volume.records.as_deref().map(|records| records.split_once('/').unwrap_or((records, "0")));
+    if deletions(root, current).join(name).try_exists()? || deletions(root, oldest).join(name).try_exists()? {
         Ok(Some("its data was deleted with its claim, and a restore of the cluster does not bring it back"))
-    } else if volume.records.is_some() && volume.records != records_id(root)? {
+    } else if let Some((id, _)) = records
+        && Some(id) != records_id(root)?.as_deref()
+    {
         Ok(Some("it was provisioned before this node was reinstalled or replaced"))
+    } else if records.and_then(|(_, generation)| generation.parse().ok()).unwrap_or(0) < oldest {
+        Ok(Some("it is older than the deletions that this node remembers, so its data may have been deleted"))
     } else {
         Ok(None)
     }
@@ -166,6 +193,7 @@ fn cause_of_loss(root: &Path, volume: &Provisioned) -> io::Result<Option<&'stati
 /// Creates a provisioned volume's directory on first use.
 pub(crate) fn open(root: &Path, volume: &Provisioned) -> io::Result<()> {
     let (path, marker) = (&volume.path, checked_marker(root, &volume.path)?);
+    disks::check(root, path.parent().unwrap_or(path))?;
     if fs::symlink_metadata(path).is_err()
         && let Some(cause) = cause_of_loss(root, volume)?
     {
@@ -237,7 +265,7 @@ async fn reconcile(root: &Path, directory: Option<&Path>, client: &Client, recor
     let mut id = None;
     if directory.is_some() {
         let (root, unique) = (root.to_owned(), format!("{}-{}", node.uid(), node.resource_version()));
-        match blocking(move || ensure_records_id(&root, unique)).await {
+        match blocking(move || current_records(&root, unique)).await {
             Ok(found) => id = Some(found),
             Err(error) => {
                 tracing::warn!(%error, "cannot read or create the records of local volumes");

@@ -1,17 +1,28 @@
-//! Mounting tmpfs, and removing directories that may contain mounts.
+//! The mount table, mounting tmpfs, and removing directories that may contain mounts.
 
-use std::ffi::{CString, OsString};
+use std::ffi::{CString, OsStr, OsString};
 use std::fs;
 use std::io;
 use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
+use rustix::io::Errno;
 use rustix::mount::{MountFlags, MountPropagationFlags, UnmountFlags, mount, mount_change, unmount};
 
 /// Whether another file system is mounted on a directory.
 pub(crate) fn is_own_file_system(directory: &Path) -> io::Result<bool> {
     Ok(fs::metadata(directory)?.dev() != fs::metadata(directory.join(".."))?.dev())
+}
+
+/// Whether anything is mounted on an entry of a directory, even a part of the same file system.
+pub(crate) fn is_mount_point(directory: &Path, name: &OsStr) -> io::Result<bool> {
+    let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    match openat2(fs::File::open(directory)?, name, flags, Mode::empty(), ResolveFlags::NO_XDEV) {
+        Err(Errno::XDEV) => Ok(true),
+        opened => Ok(opened.map(|_| false)?),
+    }
 }
 
 pub(crate) fn mount_tmpfs(directory: &Path, bytes: Option<i64>) -> io::Result<()> {
@@ -37,11 +48,41 @@ fn unescape(mut field: &[u8]) -> PathBuf {
     }
 }
 
+/// A line of the kernel's mount table.
+#[derive(Default)]
+pub(crate) struct Mount {
+    /// What is mounted, as a path in its file system.
+    pub(crate) root: PathBuf,
+    pub(crate) point: PathBuf,
+    pub(crate) own_options: Vec<String>,
+    pub(crate) file_system_options: Vec<String>,
+}
+
+/// The mounts of this thread's namespace, in the order of mounting.
+pub(crate) fn table() -> io::Result<Vec<Mount>> {
+    let parse = |line: &[u8]| {
+        let fields: Vec<_> = line.split(|byte| *byte == b' ').collect();
+        let [_, _, _, root, point, own, .., shared] = fields[..] else { return None };
+        let [own_options, file_system_options] =
+            [own, shared].map(|list| String::from_utf8_lossy(list).split(',').map(str::to_owned).collect());
+        Some(Mount { root: unescape(root), point: unescape(point), own_options, file_system_options })
+    };
+    Ok(fs::read("/proc/thread-self/mountinfo")?.split(|byte| *byte == b'\n').filter_map(parse).collect())
+}
+
+/// The mount that has `path`, or that would have it if it were created.
+pub(crate) fn containing(path: &Path) -> io::Result<Mount> {
+    let existing = path.ancestors().find(|each| each.exists()).unwrap_or(Path::new("."));
+    let path = fs::canonicalize(existing)?;
+    let above = table()?.into_iter().filter(|mount| path.starts_with(&mount.point));
+    // In a chroot, the table lacks the mount of the root.
+    let root = || Mount { point: "/".into(), ..Mount::default() };
+    Ok(above.max_by_key(|mount| mount.point.as_os_str().len()).unwrap_or_else(root))
+}
+
 /// The mount points at and below a canonical path, in the order of mounting.
 pub(crate) fn mounts_below(root: &Path) -> io::Result<Vec<PathBuf>> {
-    let table = fs::read("/proc/thread-self/mountinfo")?;
-    let points = table.split(|byte| *byte == b'\n').filter_map(|line| line.split(|byte| *byte == b' ').nth(4));
-    Ok(points.map(unescape).filter(|point| point.starts_with(root)).collect())
+    Ok(table()?.into_iter().map(|mount| mount.point).filter(|point| point.starts_with(root)).collect())
 }
 
 /// Unmounts everything at and below `path`, then deletes it. A path that does not exist is no error. Of a symbolic link,

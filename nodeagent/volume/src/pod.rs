@@ -6,6 +6,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use fairlead_csi::Source;
 use fairlead_typed::Struct as _;
@@ -15,9 +16,13 @@ use tokio::time::Instant;
 
 use crate::content::Renderer;
 use crate::nfs::Export;
+use crate::options::Flags;
 use crate::plugins::Plugins;
 use crate::sources::Sources;
-use crate::{MountedVolumes, atomic, blocking, host, local, mounts, ownership};
+use crate::{MountedVolumes, atomic, blocking, disks, host, local, mounts, ownership, subpath};
+
+/// How often a driver with `requiresRepublish` is called. The kubelet does so with each of its syncs.
+const REPUBLISH_PERIOD: Duration = Duration::from_secs(60);
 
 /// A volume that containers can mount.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,6 +39,11 @@ pub struct Mounted {
     pub(crate) claim_plugin: &'static str,
     /// Set for hostPath and local volumes.
     expected: Option<host::Expected>,
+    flags: Flags,
+    /// Whether its files come from the API. No container can write to it, so its links are the agent's own.
+    has_versions: bool,
+    /// When its CSI driver wants to publish it again.
+    republish_at: Option<Instant>,
 }
 
 impl Mounted {
@@ -44,6 +54,28 @@ impl Mounted {
     /// If a hostPath or local volume has disappeared or changed its type, or its disk has been unmounted.
     pub fn check(&self) -> io::Result<()> {
         self.expected.as_ref().map_or(Ok(()), |expected| expected.check(&self.path))
+    }
+
+    /// The path that a runtime is to mount for `sub_path`, which may be empty. That is `target` if the volume or a part of it had to
+    /// be mounted there first. Blocks on the file system.
+    ///
+    /// # Errors
+    /// If the path leads outside of the volume, or cannot be created or mounted.
+    pub fn source(&self, sub_path: &Path, target: PathBuf) -> io::Result<PathBuf> {
+        if sub_path.as_os_str().is_empty() && !self.flags.need_own_mount() {
+            return Ok(self.path.clone());
+        }
+        let sub_path = if self.has_versions { atomic::resolve(&self.path, sub_path) } else { sub_path.to_owned() };
+        subpath::bind_sub_path(&self.path, &sub_path, &target, self.flags).map(|()| target)
+    }
+
+    /// Prepares a volume whose files come from the API for a mount inside it. A runtime cannot create a mount point there, and an
+    /// update would delete one among the files. The caller holds [`PodVolumes::write_lock`]. Blocks on the file system.
+    ///
+    /// # Errors
+    /// If the mount point cannot be created.
+    pub fn add_mount_point(&self, relative: &Path, is_directory: bool) -> io::Result<()> {
+        if self.has_versions { atomic::add_mount_point(&self.path, relative, is_directory) } else { Ok(()) }
     }
 }
 
@@ -127,10 +159,12 @@ impl PodVolumes {
         let mut failures = Vec::new();
         for volume in pod.spec().volumes() {
             let name = volume.name();
-            if !is_used(pod, name) || (self.mounted.get(name).is_some() && content_plugin(volume).is_none()) {
+            let began = Instant::now();
+            let is_current =
+                |it: &Mounted| content_plugin(volume).is_none() && it.republish_at.is_none_or(|at| began < at);
+            if !is_used(pod, name) || self.mounted.get(name).is_some_and(is_current) {
                 continue;
             }
-            let began = Instant::now();
             let result = self.set_up(volume, pod, node).await;
             crate::metrics::record_mount(volume, result.as_ref().ok(), began.elapsed());
             match result {
@@ -152,9 +186,9 @@ impl PodVolumes {
         names.all(|name| self.mounted.get(name).is_some() || !is_used(pod, name)).then(|| Arc::clone(&self.mounted))
     }
 
-    /// When [`PodVolumes::sync`] must run again to replace a token.
+    /// When [`PodVolumes::sync`] must run again to replace a token, or to publish a CSI volume again.
     pub fn refresh_at(&self) -> Option<Instant> {
-        self.sources.tokens.refresh_at()
+        self.mounted.iter().filter_map(|(_, it)| it.republish_at).chain(self.sources.tokens.refresh_at()).min()
     }
 
     /// Waits for the file system work of a [`PodVolumes::sync`] that was cancelled.
@@ -223,7 +257,8 @@ impl PodVolumes {
 
     async fn content(&self, plugin: &str, volume: &Volume, pod: &Pod, node: Option<&Node>) -> Result<Mounted, String> {
         let (path, group) = (self.path(plugin, volume.name()), fs_group(pod));
-        let mounted = Mounted { path: path.clone(), read_only: true, is_managed: true, ..Mounted::default() };
+        let mounted =
+            Mounted { path: path.clone(), read_only: true, is_managed: true, has_versions: true, ..Mounted::default() };
         let has_token =
             volume.projected().is_some_and(|it| it.sources().iter().any(|each| each.service_account_token().is_some()));
         if has_token && self.directory.is_none() {
@@ -249,6 +284,19 @@ impl PodVolumes {
         Ok(Mounted { expected, ..mounted })
     }
 
+    /// A PersistentVolume that is a path on the node.
+    async fn on_node(&self, path: &str, type_: &str, options: &[&str]) -> Result<Mounted, String> {
+        let (owned, options) = (PathBuf::from(path), options.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>());
+        let flags = self.on_disk(move || Flags::checked(&options, &owned)).await?;
+        Ok(Mounted { flags, ..self.host_path(path, type_).await? })
+    }
+
+    async fn check_disk(&self, path: &str) -> Result<(), String> {
+        let Some(plugins) = &self.plugins else { return Ok(()) };
+        let (root, path) = (plugins.root.clone(), PathBuf::from(path));
+        self.on_disk(move || disks::check(&root, &path)).await
+    }
+
     async fn nfs(&self, name: &str, export: Export, read_only: bool) -> Result<Mounted, String> {
         let path = self.path("nfs", name);
         let mounted = Mounted { path: path.clone(), read_only, ..Mounted::default() };
@@ -264,7 +312,8 @@ impl PodVolumes {
             let in_pod = published.path.parent().filter(|_| matches!(source, Source::Persistent(..)));
             self.apply_fs_group(pod, &published.path, in_pod.map(Path::to_owned)).await?;
         }
-        Ok(Mounted { path: published.path, read_only: published.read_only, ..Mounted::default() })
+        let republish_at = published.requires_republish.then(|| Instant::now() + REPUBLISH_PERIOD);
+        Ok(Mounted { path: published.path, read_only: published.read_only, republish_at, ..Mounted::default() })
     }
 
     /// With `in_pod`, the pod's own directory for the volume, a restarted agent does not repeat it.
@@ -294,7 +343,8 @@ impl PodVolumes {
         let read_only = read_only || options.iter().rfind(|it| matches!(**it, "ro" | "rw")) == Some(&"ro");
         let claimed = |claim_plugin, mounted| Mounted { claim: Some(claim.to_owned()), claim_plugin, ..mounted };
         if let Some(source) = spec.host_path() {
-            let mounted = self.host_path(source.path(), source.type_().unwrap_or_default()).await?;
+            self.check_disk(source.path()).await?;
+            let mounted = self.on_node(source.path(), source.type_().unwrap_or_default(), &options).await?;
             return Ok(claimed("host-path", Mounted { read_only, ..mounted }));
         } else if let Some(source) = spec.nfs() {
             let options = options.into_iter().chain(read_only.then_some("ro"));
@@ -307,8 +357,12 @@ impl PodVolumes {
             || format!("PersistentVolume {:?} is not a hostPath, local, NFS or CSI volume", volume.name());
         let source = spec.local().ok_or_else(unsupported)?;
         let in_pod = self.path("local-volume", volume.name());
+        let provisioned = local::provisioned(&volume, node);
+        if provisioned.is_none() {
+            self.check_disk(source.path()).await?;
+        }
         if let Some(plugins) = &self.plugins {
-            let (root, in_pod, provisioned) = (plugins.root.clone(), in_pod.clone(), local::provisioned(&volume, node));
+            let (root, in_pod) = (plugins.root.clone(), in_pod.clone());
             let is_exclusive = spec.access_modes().contains("ReadWriteOncePod");
             self.on_disk(move || {
                 local::add_user(&root, &in_pod, is_exclusive)?;
@@ -316,7 +370,7 @@ impl PodVolumes {
             })
             .await?;
         }
-        let mounted = self.host_path(source.path(), "Directory").await?;
+        let mounted = self.on_node(source.path(), "Directory", &options).await?;
         if !read_only {
             self.apply_fs_group(pod, &mounted.path, Some(in_pod)).await?;
         }
@@ -345,4 +399,31 @@ pub fn tear_down(pod_directory: &Path) -> io::Result<()> {
     }
     mounts::remove_tree(&pod_directory.join("volume-subpaths"))?;
     mounts::remove_tree(&pod_directory.join("volumes"))
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_harness::{Cluster, parse};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_volume_is_published_again_when_that_is_due_and_stays_if_that_fails() {
+        let (cluster, due) = (Cluster::new(), Instant::now() + REPUBLISH_PERIOD);
+        let pod: Pod = parse(
+            "spec:
+  containers: [{name: c, volumeMounts: [{name: again}, {name: once}]}]
+  volumes: [{name: again, csi: {driver: d}}, {name: once, csi: {driver: d}}]",
+        );
+        let mut volumes =
+            PodVolumes::new(Some("pod".into()), crate::SourceCache::new(cluster.client()).for_pod("default"));
+        for (name, republish_at) in [("again", Some(due)), ("once", None)] {
+            Arc::make_mut(&mut volumes.mounted).insert(name, Mounted { republish_at, ..Mounted::default() });
+        }
+        assert_eq!((volumes.sync(&pod, None).await.len(), volumes.refresh_at()), (0, Some(due)));
+        tokio::time::sleep_until(due).await;
+        let failure = r#"MountVolume.SetUp failed for volume "again" : this node has no CSI drivers"#;
+        assert_eq!(volumes.sync(&pod, None).await, [failure]);
+        assert!(volumes.mounted(&pod).is_some());
+    }
 }

@@ -9,8 +9,10 @@ use std::path::{Component, Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags, ResolveFlags, fchmod, mkdirat, openat2};
 use rustix::io::Errno;
+use rustix::mount::{mount_bind, mount_bind_recursive};
 
 use crate::mounts::remove_tree;
+use crate::options::Flags;
 
 fn open_beneath(root: &File, path: &Path, flags: OFlags) -> io::Result<File> {
     let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
@@ -27,8 +29,8 @@ fn open_beneath(root: &File, path: &Path, flags: OFlags) -> io::Result<File> {
     Err(Errno::AGAIN.into())
 }
 
-/// Opens a path in a volume, creating missing directories with the mode of the volume.
-fn open_or_create(volume: &Path, sub_path: &Path) -> io::Result<File> {
+/// Opens a path in a volume, creating missing directories with the mode of the volume if `may_create`.
+fn open_or_create(volume: &Path, sub_path: &Path, may_create: bool) -> io::Result<File> {
     if !sub_path.components().all(|each| matches!(each, Component::Normal(_) | Component::CurDir)) {
         return Err(io::Error::other(format!(
             "subPath {} must be relative and must not contain '..'",
@@ -41,7 +43,7 @@ fn open_or_create(volume: &Path, sub_path: &Path) -> io::Result<File> {
     for name in sub_path {
         prefix.push(name);
         current = match open_beneath(&root, &prefix, OFlags::PATH) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && may_create => {
                 mkdirat(&current, name, mode)
                     .or_else(|error| if error == Errno::EXIST { Ok(()) } else { Err(error) })?;
                 let created = open_beneath(&root, &prefix, OFlags::DIRECTORY | OFlags::NOFOLLOW)?;
@@ -54,12 +56,10 @@ fn open_or_create(volume: &Path, sub_path: &Path) -> io::Result<File> {
     Ok(current)
 }
 
-/// Bind-mounts a path inside a volume on `target`, replacing what was mounted there.
-///
-/// # Errors
-/// If the path leads outside of the volume, or cannot be created or mounted.
-pub fn bind_sub_path(volume: &Path, sub_path: &Path, target: &Path) -> io::Result<()> {
-    let source = open_or_create(volume, sub_path)?;
+/// Bind-mounts a path inside a volume on `target`, replacing what was mounted there. The empty path is the whole volume, with
+/// the mounts in it.
+pub(crate) fn bind_sub_path(volume: &Path, sub_path: &Path, target: &Path, flags: Flags) -> io::Result<()> {
+    let source = open_or_create(volume, sub_path, !flags.is_read_only())?;
     remove_tree(target)?;
     fs::create_dir_all(target.parent().unwrap_or(target))?;
     if source.metadata()?.is_dir() {
@@ -67,7 +67,9 @@ pub fn bind_sub_path(volume: &Path, sub_path: &Path, target: &Path) -> io::Resul
     } else {
         File::create(target)?;
     }
-    Ok(rustix::mount::mount_bind(format!("/proc/self/fd/{}", source.as_raw_fd()), target)?)
+    let bind = if sub_path.as_os_str().is_empty() { mount_bind_recursive } else { mount_bind };
+    bind(format!("/proc/self/fd/{}", source.as_raw_fd()), target)?;
+    if flags.need_own_mount() { flags.apply(target) } else { Ok(()) }
 }
 
 /// Reads a regular file of at most `limit` bytes inside a volume.

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use crate::*;
 
 /// True inside a private mount namespace. Outside, runs the test in one and returns false.
-fn in_mount_namespace(test: &str) -> bool {
+pub(crate) fn in_mount_namespace(test: &str) -> bool {
     const INSIDE: &str = "FAIRLEAD_TEST_MOUNT_NAMESPACE";
     if std::env::var_os(INSIDE).is_some() {
         return true;
@@ -27,7 +27,7 @@ fn in_mount_namespace(test: &str) -> bool {
     }
     let mut command = Command::new("unshare");
     command.args(["-m", "--propagation", "private"]).arg(std::env::current_exe().unwrap());
-    let output = command.args(["--exact", &format!("volume_test::{test}")]).env(INSIDE, "1").output().unwrap();
+    let output = command.args(["--exact", test]).env(INSIDE, "1").output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && text.contains("1 passed"), "{text}");
     false
@@ -61,7 +61,11 @@ impl Fixture {
     }
 }
 
-fn read(path: impl AsRef<Path>) -> String {
+fn bind_sub_path(volume: &Path, sub_path: &Path, target: &Path) -> std::io::Result<()> {
+    subpath::bind_sub_path(volume, sub_path, target, options::Flags::default())
+}
+
+pub(crate) fn read(path: impl AsRef<Path>) -> String {
     fs::read_to_string(path).unwrap()
 }
 
@@ -140,7 +144,7 @@ async fn host_path_types_are_checked_and_other_volume_types_fail() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unmounted_disk_is_noticed_although_its_mount_point_stays() {
-    if !in_mount_namespace("an_unmounted_disk_is_noticed_although_its_mount_point_stays") {
+    if !in_mount_namespace("volume_test::an_unmounted_disk_is_noticed_although_its_mount_point_stays") {
         return;
     }
     let disk = TempDir::new().unwrap();
@@ -196,7 +200,7 @@ spec:
 
 #[tokio::test(start_paused = true)]
 async fn a_projected_volume_is_in_memory_and_its_token_is_replaced() {
-    if !in_mount_namespace("a_projected_volume_is_in_memory_and_its_token_is_replaced") {
+    if !in_mount_namespace("volume_test::a_projected_volume_is_in_memory_and_its_token_is_replaced") {
         return;
     }
     let labels = "{downwardAPI: {items: [{path: labels, fieldRef: {fieldPath: metadata.labels}}]}}";
@@ -228,7 +232,7 @@ async fn a_projected_volume_is_in_memory_and_its_token_is_replaced() {
 
 #[tokio::test(start_paused = true)]
 async fn a_memory_volume_has_its_size_and_is_adopted() {
-    if !in_mount_namespace("a_memory_volume_has_its_size_and_is_adopted") {
+    if !in_mount_namespace("volume_test::a_memory_volume_has_its_size_and_is_adopted") {
         return;
     }
     let mut f = Fixture::new("emptyDir: {medium: Memory, sizeLimit: 64Ki}", "");
@@ -242,7 +246,7 @@ async fn a_memory_volume_has_its_size_and_is_adopted() {
 
 #[test]
 fn sub_paths_stay_inside_and_teardown_keeps_their_data() {
-    if !in_mount_namespace("sub_paths_stay_inside_and_teardown_keeps_their_data") {
+    if !in_mount_namespace("volume_test::sub_paths_stay_inside_and_teardown_keeps_their_data") {
         return;
     }
     let top = TempDir::new().unwrap();
@@ -271,7 +275,7 @@ fn sub_paths_stay_inside_and_teardown_keeps_their_data() {
 
 #[test]
 fn teardown_leaves_the_nodes_mounts_below_a_sub_path() {
-    if !in_mount_namespace("teardown_leaves_the_nodes_mounts_below_a_sub_path") {
+    if !in_mount_namespace("volume_test::teardown_leaves_the_nodes_mounts_below_a_sub_path") {
         return;
     }
     let top = TempDir::new().unwrap();
@@ -292,7 +296,7 @@ fn teardown_leaves_the_nodes_mounts_below_a_sub_path() {
 
 #[test]
 fn fs_group_skips_files_that_cannot_be_changed() {
-    if !in_mount_namespace("fs_group_skips_files_that_cannot_be_changed") {
+    if !in_mount_namespace("volume_test::fs_group_skips_files_that_cannot_be_changed") {
         return;
     }
     let volume = TempDir::new().unwrap();
@@ -434,15 +438,31 @@ spec:
 }
 
 #[test]
-fn only_the_newest_deletions_are_remembered() {
-    let root = TempDir::new().unwrap();
-    let deleted = root.path().join("created-volumes/deleted");
-    for (second, name) in (1..).zip(["pvc-b", "pvc-a", "pvc-c", "pvc-c"]) {
-        local::record_deletion(root.path(), name, 2).unwrap();
-        let time = std::time::UNIX_EPOCH + Duration::from_secs(second);
-        fs::File::open(deleted.join(name)).unwrap().set_modified(time).unwrap();
-    }
-    assert_eq!(["pvc-a", "pvc-b", "pvc-c"].map(|name| deleted.join(name).exists()), [true, false, true]);
+fn a_volume_whose_deletion_may_be_forgotten_gets_no_directory() {
+    use fairlead_typed::core_v1::{Node, PersistentVolume};
+    let (top, offer) = (TempDir::new().unwrap(), "fairlead.io/local-volumes");
+    let (root, directory) = (top.path(), top.path().join("data"));
+    let node: Node = parse(&format!("metadata: {{annotations: {{{offer}: {}}}}}", directory.display()));
+    let provision = |name: &str| {
+        let volume: PersistentVolume = parse(&format!(
+            "metadata: {{name: {name}, annotations: {{fairlead.io/local-volume-records: {}}}}}\nspec: {{local: {{path: {}}}}}",
+            local::current_records(root, "id".to_owned()).unwrap(),
+            directory.join(name).display()
+        ));
+        local::provisioned(&volume, Some(&node)).unwrap()
+    };
+    let delete = |name: &str| {
+        let volume = provision(name);
+        local::record_deletion(root, name, 2).unwrap();
+        volume
+    };
+    let [forgotten, _, _, remembered] = ["pvc-1", "pvc-2", "pvc-3", "pvc-4"].map(delete);
+    let unused = provision("pvc-5");
+    delete("pvc-6");
+    assert!(local::open(root, &forgotten).unwrap_err().to_string().contains("older than the deletions"));
+    assert!(local::open(root, &remembered).unwrap_err().to_string().contains("its data was deleted"));
+    local::open(root, &unused).unwrap();
+    assert!(fs::read_dir(&directory).unwrap().count() == 1 && !root.join("created-volumes/deleted").exists());
 }
 
 /// Mounts with a shell script in place of `mount`, on a kernel with these file systems.
@@ -470,7 +490,7 @@ fn a_failed_nfs_mount_names_its_cause() {
 
 #[test]
 fn an_nfs_mount_is_adopted_and_its_data_survives_teardown() {
-    if !in_mount_namespace("an_nfs_mount_is_adopted_and_its_data_survives_teardown") {
+    if !in_mount_namespace("volume_test::an_nfs_mount_is_adopted_and_its_data_survives_teardown") {
         return;
     }
     let (pod, export) = (TempDir::new().unwrap(), TempDir::new().unwrap());

@@ -55,25 +55,19 @@ impl Table for PersistentVolume {
     const ROWS: &'static [(Setting<PersistentVolume>, &'static str)] = &[
         (
             Field("spec.mountOptions", has_local_mount_options),
-            "but for ro, a local volume has the options of its file system",
+            "a local volume gets only the flags of a mount, and otherwise has the options of its file system",
         ),
         (Key("pv.beta.kubernetes.io/gid"), "add the group to the pod's supplementalGroups"),
     ];
 }
 
 impl Table for CSIDriver {
-    const ROWS: &'static [(Setting<CSIDriver>, &'static str)] = &[
-        (
-            Field("spec.requiresRepublish", |driver| driver.spec().requires_republish() == Some(true)),
-            "a volume is published once for each pod",
-        ),
-        (
-            Field("spec.nodeAllocatableUpdatePeriodSeconds", |driver| {
-                driver.spec().node_allocatable_update_period_seconds().is_some()
-            }),
-            "a node's limit of volumes is read only when the driver registers",
-        ),
-    ];
+    const ROWS: &'static [(Setting<CSIDriver>, &'static str)] = &[(
+        Field("spec.nodeAllocatableUpdatePeriodSeconds", |driver| {
+            driver.spec().node_allocatable_update_period_seconds().is_some()
+        }),
+        "a node's limit of volumes is read only when the driver registers",
+    )];
 }
 
 fn is_scheduled(pod: &Pod) -> bool {
@@ -92,7 +86,10 @@ fn is_served_without_metallb(service: &Service) -> bool {
 }
 
 fn has_local_mount_options(volume: &PersistentVolume) -> bool {
-    volume.spec().local().is_some() && volume.spec().mount_options().iter().any(|it| !matches!(it, "ro" | "rw"))
+    const FLAGS: [&str; 10] =
+        ["ro", "rw", "suid", "dev", "exec", "symfollow", "atime", "diratime", "relatime", "strictatime"];
+    let mut options = volume.spec().mount_options().iter().flat_map(|list| list.split(','));
+    volume.spec().local().is_some() && options.any(|option| !FLAGS.contains(&option.trim().trim_start_matches("no")))
 }
 
 impl<K: Kind> Setting<K> {

@@ -11,7 +11,8 @@ use fairlead_volume::{MountedVolumes, Sources, downward, read_beneath};
 
 use crate::shared::Shared;
 
-pub(crate) type Variables = BTreeMap<String, String>;
+/// A value from a Secret may be any bytes.
+pub(crate) type Variables = BTreeMap<String, Vec<u8>>;
 
 /// More than the kernel passes to a program; it bounds references that double each other.
 const SIZE_MAX: usize = 4 << 20;
@@ -19,22 +20,28 @@ const FILE_MAX: u64 = 1 << 20;
 const SERVICES_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Replaces `$(NAME)` by its value and `$$` by `$`. A reference to an unknown name stays as it is.
-pub(crate) fn expand(mut text: &str, variables: &Variables) -> String {
-    let mut result = String::new();
+pub(crate) fn expand(mut text: &str, variables: &Variables) -> Vec<u8> {
+    let mut result = Vec::new();
     while let Some((before, after)) = text.split_once('$').filter(|_| result.len() <= SIZE_MAX) {
-        result.push_str(before);
+        result.extend(before.as_bytes());
         if let Some((name, rest)) = after.strip_prefix('(').and_then(|inner| inner.split_once(')')) {
             match variables.get(name) {
-                Some(value) => result.push_str(value),
-                None => result.extend(["$(", name, ")"]),
+                Some(value) => result.extend(value),
+                None => result.extend(format!("$({name})").as_bytes()),
             }
             text = rest;
         } else {
-            result.push('$');
+            result.push(b'$');
             text = after.trim_prefix('$');
         }
     }
-    result + text
+    result.extend(text.as_bytes());
+    result
+}
+
+/// [`expand`] for an argument or a path, which CRI passes only as UTF-8.
+pub(crate) fn expand_text(text: &str, variables: &Variables) -> Result<String, String> {
+    String::from_utf8(expand(text, variables)).map_err(|_| format!("a variable in {text:?} is not valid UTF-8"))
 }
 
 /// Expands the words of a command, up to a total size.
@@ -43,11 +50,12 @@ pub(crate) fn expand_all<'a>(
     variables: &Variables,
 ) -> Result<Vec<String>, String> {
     let mut size = 0;
-    let within_limit = |word: String| {
+    let within_limit = |word: &str| {
+        let word = expand_text(word, variables)?;
         size += word.len();
         if size > SIZE_MAX { Err("the command is larger than 4 MiB".to_owned()) } else { Ok(word) }
     };
-    words.map(|word| expand(word, variables)).map(within_limit).collect()
+    words.map(within_limit).collect()
 }
 
 /// The value of a key in a file of `KEY='value'` entries.
@@ -108,19 +116,6 @@ pub(crate) struct Environment<'a> {
 }
 
 impl Environment<'_> {
-    /// A variable reaches its container through JSON, which holds only UTF-8.
-    fn secret_text(&self, secret: &str, key: &str, bytes: &[u8]) -> String {
-        if str::from_utf8(bytes).is_err() {
-            let effect = "its variable has U+FFFD for the invalid bytes; mount it as a file";
-            self.shared.warn(
-                self.pod,
-                "InvalidVariableValue",
-                format!("key {key} of Secret {secret} is not valid UTF-8, so {effect}"),
-            );
-        }
-        String::from_utf8_lossy(bytes).into_owned()
-    }
-
     async fn service_links(&self) -> Result<Variables, String> {
         let mut variables = Variables::new();
         let Some(services) = &self.shared.services else { return Ok(variables) };
@@ -138,7 +133,7 @@ impl Environment<'_> {
         Ok(variables)
     }
 
-    async fn all_of(&self, source: &EnvFromSource) -> Result<Vec<(String, String)>, String> {
+    async fn all_of(&self, source: &EnvFromSource) -> Result<Vec<(String, Vec<u8>)>, String> {
         let name = |key: &str| format!("{}{key}", source.prefix());
         if let Some(from) = source.config_map_ref()
             && let Some(object) = self.sources.get::<ConfigMap>(from.name(), from.optional()).await?
@@ -148,11 +143,7 @@ impl Environment<'_> {
         if let Some(from) = source.secret_ref()
             && let Some(object) = self.sources.get::<Secret>(from.name(), from.optional()).await?
         {
-            return Ok(object
-                .data()
-                .iter()
-                .map(|(key, value)| (name(key), self.secret_text(from.name(), key, &value)))
-                .collect());
+            return Ok(object.data().iter().map(|(key, value)| (name(key), value)).collect());
         }
         Ok(Vec::new())
     }
@@ -181,27 +172,22 @@ impl Environment<'_> {
     }
 
     /// `None` for what is optional and missing.
-    async fn value(&self, source: &EnvVarSource) -> Result<Option<String>, String> {
+    async fn value(&self, source: &EnvVarSource) -> Result<Option<Vec<u8>>, String> {
         let (kind, name, key, optional, value) = if let Some(from) = source.config_map_key_ref() {
             let object = self.sources.get::<ConfigMap>(from.name(), from.optional()).await?;
-            let value = object.and_then(|object| object.data().get(from.key()).map(str::to_owned));
+            let value = object.and_then(|object| object.data().get(from.key()).map(Vec::from));
             ("ConfigMap", from.name(), from.key(), from.optional(), value)
         } else if let Some(from) = source.secret_key_ref() {
             let object = self.sources.get::<Secret>(from.name(), from.optional()).await?;
             let value = object.and_then(|object| object.data().get(from.key()));
-            (
-                "Secret",
-                from.name(),
-                from.key(),
-                from.optional(),
-                value.map(|bytes| self.secret_text(from.name(), from.key(), &bytes)),
-            )
+            ("Secret", from.name(), from.key(), from.optional(), value)
         } else if let Some(from) = source.field_ref() {
-            return downward::field(self.pod, from.field_path()).map(Some);
+            return downward::field(self.pod, from.field_path()).map(|text| Some(text.into()));
         } else if let Some(from) = source.resource_field_ref() {
-            return downward::resource(self.pod, Some(self.container), from, self.shared.node().as_deref()).map(Some);
+            return downward::resource(self.pod, Some(self.container), from, self.shared.node().as_deref())
+                .map(|text| Some(text.into()));
         } else {
-            return source.file_key_ref().map_or(Ok(Some(String::new())), |from| self.in_file(from));
+            return source.file_key_ref().map_or(Ok(Some(Vec::new())), |from| Ok(self.in_file(from)?.map(Vec::from)));
         };
         if value.is_none() && optional != Some(true) {
             return Err(format!("couldn't find key {key} in {kind} {}/{name}", self.pod.namespace()));
@@ -227,7 +213,7 @@ impl Environment<'_> {
                 Some(source) => self.value(source).await?,
                 None => Some(expand(variable.value(), &variables)),
             };
-            count(value.as_ref().map_or(0, String::len))?;
+            count(value.as_ref().map_or(0, Vec::len))?;
             variables.extend(value.map(|value| (variable.name().to_owned(), value)));
         }
         Ok(variables)

@@ -8,12 +8,15 @@ use std::path::Path;
 
 use fairlead_cri::v1::{self, MountPropagation};
 use fairlead_typed::core_v1::{Container, Pod, VolumeMount};
-use fairlead_volume::{MountedVolumes, bind_sub_path};
+use fairlead_volume::MountedVolumes;
 
-use super::env::{Variables, expand};
+use super::env::{Variables, expand_text};
 use super::network;
 use crate::files;
 use crate::settings::Settings;
+
+/// Runtimes mount these of their own accord.
+const RUNTIME_FILES: [&str; 2] = ["/etc/hostname", "/etc/resolv.conf"];
 
 pub(crate) struct Mounts<'a> {
     pub(crate) settings: &'a Settings,
@@ -49,10 +52,10 @@ impl Mounts<'_> {
         let names =
             expression.split("$$").flat_map(|part| part.split("$(").skip(1)).filter_map(|it| it.split_once(')'));
         let missing: Vec<&str> =
-            names.map(|(name, _)| name).filter(|name| self.variables.get(*name).is_none_or(String::is_empty)).collect();
+            names.map(|(name, _)| name).filter(|name| self.variables.get(*name).is_none_or(Vec::is_empty)).collect();
         match expression {
             "" => Ok(mount.sub_path().into()),
-            _ if missing.is_empty() => Ok(expand(expression, self.variables)),
+            _ if missing.is_empty() => expand_text(expression, self.variables),
             _ => Err(format!("missing value for {}", missing.join(", "))),
         }
     }
@@ -71,13 +74,14 @@ impl Mounts<'_> {
                 (!sub_path.is_empty()).then(|| (fairlead_cri::annotation::SUB_PATH.to_owned(), sub_path.clone()));
             v1::ImageSpec { annotations: annotations.into_iter().collect(), ..image.clone() }
         });
-        if !sub_path.is_empty() && !self.settings.fake && image.is_none() {
-            path =
+        if !self.settings.fake && image.is_none() {
+            let target =
                 self.settings.pod_directory(self.pod.uid()).join(format!("volume-subpaths/{name}/{container}/{index}"));
             // The cause stays in the log: it could tell a pod about the node's files.
-            bind_sub_path(&volume.path, Path::new(&sub_path), &path).map_err(|error| {
-                tracing::warn!(pod = self.pod.name(), volume = name, %error, "cannot prepare a subPath");
-                format!("failed to prepare subPath for volumeMount {name:?} of container {container:?}")
+            path = volume.source(Path::new(&sub_path), target).map_err(|error| {
+                tracing::warn!(pod = self.pod.name(), volume = name, %error, "cannot prepare a mount");
+                let what = if sub_path.is_empty() { "mountOptions" } else { "subPath" };
+                format!("failed to prepare {what} for volumeMount {name:?} of container {container:?}")
             })?;
         }
         let recursive = mount.recursive_read_only().filter(|_| mount.read_only());
@@ -114,30 +118,20 @@ impl Mounts<'_> {
         fs::create_dir_all(self.settings.pod_log_directory(self.pod).join(self.container.name()))
     }
 
-    /// A runtime cannot create a mount point in a read-only volume, so those in the agent's own are created here.
+    /// Gives each mount its mount point in the closest volume around it. `prepared` begins with the container's `volumeMounts`.
     fn nested_mount_points(&self, prepared: &[v1::Mount]) -> io::Result<()> {
-        let mounts = self.container.volume_mounts();
-        for outer in mounts.iter().filter(|mount| mount.sub_path().is_empty() && mount.sub_path_expr().is_empty()) {
-            // No container can write to these, so their links are the agent's own.
-            let Some(volume) = self.volumes.get(outer.name()).filter(|it| it.is_managed && it.read_only) else {
-                continue;
-            };
-            let base = Path::new("/").join(outer.mount_path());
-            if base == Path::new("/etc") {
-                let points = ["hostname", "hosts", "resolv.conf"].map(|name| volume.path.join(name));
-                points.iter().filter(|point| !point.exists()).try_for_each(|point| fs::write(point, ""))?;
-            }
-            for inner in prepared {
-                let Ok(relative) = Path::new(&inner.container_path).strip_prefix(&base) else { continue };
-                let point = volume.path.join(relative);
-                if relative.iter().any(|name| name.as_encoded_bytes().starts_with(b"..")) || point.exists() {
-                    continue;
-                }
-                fs::create_dir_all(point.parent().unwrap_or(&point))?;
-                match fs::metadata(&inner.host_path) {
-                    Ok(source) if !source.is_dir() => drop(fs::File::create_new(point)?),
-                    _ => fs::create_dir(point)?,
-                }
+        let is_directory = |mount: &v1::Mount| !fs::metadata(&mount.host_path).is_ok_and(|source| !source.is_dir());
+        let own = prepared.iter().map(|mount| (mount.container_path.as_str(), is_directory(mount)));
+        for (inner, is_directory) in own.chain(RUNTIME_FILES.map(|path| (path, false))) {
+            let around = prepared.iter().zip(self.container.volume_mounts()).filter_map(|(outer, mount)| {
+                let relative = Path::new(inner).strip_prefix(&outer.container_path).ok()?;
+                (!relative.as_os_str().is_empty()).then_some((relative, outer, mount))
+            });
+            // With a subPath the container sees one version, which stays.
+            if let Some((relative, outer, mount)) = around.min_by_key(|(relative, ..)| relative.iter().count())
+                && let Some(volume) = self.volumes.get(mount.name()).filter(|it| it.path == Path::new(&outer.host_path))
+            {
+                volume.add_mount_point(relative, is_directory)?;
             }
         }
         Ok(())
@@ -151,9 +145,9 @@ impl Mounts<'_> {
         let volumes = self.container.volume_mounts().iter().enumerate().map(|(index, mount)| self.volume(index, mount));
         let mut mounts = volumes.collect::<Result<Vec<_>, _>>()?;
         if !self.settings.fake {
+            self.generated(&mut mounts).map_err(|error| format!("cannot write the container's files: {error}"))?;
             self.nested_mount_points(&mounts)
                 .map_err(|error| format!("cannot create a nested mount point: {error}"))?;
-            self.generated(&mut mounts).map_err(|error| format!("cannot write the container's files: {error}"))?;
         }
         Ok(mounts)
     }

@@ -44,7 +44,7 @@ async fn choose(plugin: &Plugin, choice: Choice) -> Result<Vec<String>, String> 
 fn add(access: Access, config: &mut v1::ContainerConfig) {
     for (key, value) in access.envs {
         if config.envs.iter().all(|own| own.key != key) {
-            config.envs.push(v1::KeyValue { key, value });
+            config.envs.push(v1::KeyValue { key, value: value.into() });
         }
     }
     for mount in access.mounts {

@@ -63,7 +63,7 @@ async fn start_plugin(node: &TestNode) {
 
 async fn cards(node: &TestNode, pod: &str) -> String {
     until(|| node.runtime.running(pod, "c").is_some()).await;
-    node.config(pod, "c").envs.into_iter().find(|it| it.key == "CARDS").unwrap().value
+    String::from_utf8(node.config(pod, "c").envs.into_iter().find(|it| it.key == "CARDS").unwrap().value).unwrap()
 }
 
 #[tokio::test]

@@ -275,11 +275,13 @@ impl Launch {
         let Some(pulled) = pulled else { return Ok(()) };
         let images = pulled.inspect_err(|(reason, _)| shared.warn(pod, "Failed", format!("Error: {reason}")))?;
         let _step = cause::timed("container start", name);
-        // An update of a volume deletes the file behind a subPath, and the kernel mounts no deleted file.
+        // Mount points are not created during an update of their volume. An update also deletes the file behind a subPath, and the
+        // kernel mounts no deleted file.
         let has_sub_path =
             container.volume_mounts().iter().any(|it| !it.sub_path().is_empty() || !it.sub_path_expr().is_empty());
-        let frozen = if has_sub_path { self.ending.run_until_cancelled(self.volume_writes.lock()).await } else { None };
+        let Some(frozen) = self.ending.run_until_cancelled(self.volume_writes.lock()).await else { return Ok(()) };
         let configured = self.configure(sandbox, (container, role), start, &images).await;
+        let frozen = has_sub_path.then_some(frozen);
         let (config, sandbox_config) = configured.map_err(|message| fail(CONFIG_ERROR, message))?;
         if self.ending.is_cancelled() {
             return Ok(());

@@ -5,9 +5,11 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, Write};
 use std::os::fd::OwnedFd;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -257,6 +259,7 @@ fn run_program(process: &Process) -> Result<Infallible> {
     rustix::thread::disable_transparent_huge_pages(false).ok();
     let mut command = Command::new(program);
     command.args(arguments).env_clear().envs(&process.env);
+    command.envs(process.binary_env.iter().map(|(name, value)| (name, OsStr::from_bytes(value))));
     confine(process)?;
     let error = command.exec();
     match error.kind() {

@@ -50,3 +50,8 @@ impl Lines {
         self.pending.drain(..length);
     }
 }
+
+/// The time of an entry that is written now.
+pub(super) fn timestamp() -> String {
+    format!("{:.9}", jiff::Timestamp::now())
+}

@@ -5,6 +5,7 @@
 mod exec;
 mod launch;
 pub(crate) mod log;
+mod log_file;
 mod output;
 mod paths;
 mod pod;

@@ -1,16 +1,14 @@
 //! Copies a container's output to its log file and to attached clients. No client can hold up the log.
 
 use std::collections::VecDeque;
-use std::fs::{self, File};
-use std::io::Write;
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use rustix::event::{PollFd, PollFlags};
 use rustix::io::Errno;
 
-use super::log::Lines;
+use super::log::{Lines, timestamp};
+use super::log_file::LogFile;
 use crate::protocol::{self, Response};
 use crate::support::{Context, Result, failed};
 
@@ -57,22 +55,14 @@ impl Client {
 pub(super) struct Output {
     /// stdout and stderr.
     sources: [Option<Source>; 2],
-    log: Option<(PathBuf, File)>,
+    log: Option<LogFile>,
     clients: Vec<Client>,
     finished: bool,
 }
 
-fn open_log(path: &Path) -> Result<File> {
-    let open = || {
-        path.parent().map_or(Ok(()), fs::create_dir_all)?;
-        File::options().append(true).create(true).mode(0o640).open(path)
-    };
-    open().context(format!("failed to open the log file {}", path.display()))
-}
-
 impl Output {
     pub(super) fn new(log_path: Option<PathBuf>) -> Result<Self> {
-        let log = log_path.map(|path| open_log(&path).map(|file| (path, file))).transpose()?;
+        let log = log_path.map(LogFile::open).transpose()?;
         Ok(Self { sources: [None, None], log, clients: Vec::new(), finished: false })
     }
 
@@ -86,8 +76,9 @@ impl Output {
     }
 
     pub(super) fn reopen_log(&mut self) -> Result<()> {
-        if let Some((path, file)) = &mut self.log {
-            *file = open_log(path)?;
+        if let Some(log) = &mut self.log {
+            let new = LogFile::open(log.path.clone())?;
+            std::mem::replace(log, new).close();
         }
         Ok(())
     }
@@ -145,7 +136,9 @@ impl Output {
             }
         }
         (0..self.sources.len()).for_each(|index| self.close(index));
-        self.log = None;
+        if let Some(log) = self.log.take() {
+            log.finish();
+        }
         self.finished = true;
     }
 
@@ -155,14 +148,9 @@ impl Output {
         }
     }
 
-    /// On a full disk the entries are lost, and the container goes on.
     fn write_log(&mut self, entries: &[u8]) {
-        if let Some((_, file)) = &mut self.log {
-            drop(file.write_all(entries));
+        if let Some(log) = &mut self.log {
+            log.write(entries);
         }
     }
-}
-
-fn timestamp() -> String {
-    format!("{:.9}", jiff::Timestamp::now())
 }

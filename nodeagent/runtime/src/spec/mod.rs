@@ -81,9 +81,11 @@ pub(crate) fn build(input: &Input<'_>) -> Result<Bundle> {
     let capabilities = security::capabilities(&context, security::available_capabilities()?)?;
     let working_dir =
         if input.config.working_dir.is_empty() { &input.image.working_dir } else { &input.config.working_dir };
+    let env = environment(input, &user.home)?;
     let process = Process {
         command: command(input.config, input.image)?,
-        env: environment(input, &user.home)?,
+        env: env.iter().map(|(name, value)| (name.clone(), String::from_utf8_lossy(value).into_owned())).collect(),
+        binary_env: env.into_iter().filter(|(_, value)| str::from_utf8(value).is_err()).collect(),
         working_dir: Path::new("/").join(working_dir),
         seccomp: seccomp::profile(context.seccomp.as_ref().filter(|_| !context.privileged), &capabilities)?,
         capabilities,
@@ -183,17 +185,18 @@ pub(crate) fn command(config: &v1::ContainerConfig, image: &fairlead_image::Conf
     if command.is_empty() { failed("failed to generate spec: no command specified") } else { Ok(command) }
 }
 
-fn environment(input: &Input<'_>, home: &str) -> Result<BTreeMap<String, String>> {
+fn environment(input: &Input<'_>, home: &str) -> Result<BTreeMap<String, Vec<u8>>> {
     let defaults = [("PATH", DEFAULT_PATH), ("HOME", home), ("HOSTNAME", &input.pod.hostname)].into_iter();
     let image = input.image.env.iter().filter_map(|pair| pair.split_once('='));
-    let requested = input.config.envs.iter().map(|pair| (pair.key.as_str(), pair.value.as_str()));
-    let check = |(name, value): (&str, &str)| {
-        if name.is_empty() || name.contains(['=', '\0']) || value.contains('\0') {
+    let requested = input.config.envs.iter().map(|pair| (pair.key.as_str(), pair.value.as_slice()));
+    let check = |(name, value): (&str, &[u8])| {
+        if name.is_empty() || name.contains(['=', '\0']) || value.contains(&0) {
             return failed(format!("invalid environment variable {name:?}: it has no name, or contains a null byte"));
         }
         Ok((name.to_owned(), value.to_owned()))
     };
-    defaults.chain(input.config.tty.then_some(("TERM", "xterm"))).chain(image).chain(requested).map(check).collect()
+    let given = defaults.chain(input.config.tty.then_some(("TERM", "xterm"))).chain(image);
+    given.map(|(name, value)| (name, value.as_bytes())).chain(requested).map(check).collect()
 }
 
 /// The number of a signal given as `SIGQUIT`, `quit`, `3` or `SIGRTMIN+3`. Empty means SIGTERM.

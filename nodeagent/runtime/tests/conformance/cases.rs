@@ -9,7 +9,7 @@ use fairlead_cri::v1::{
 use fairlead_cri::{Error, Labels, TerminalSize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::backend::{self, IMAGE};
+use crate::backend::{self, IMAGE, Kind};
 use crate::fixture::{Fixture, IDLE, PATIENCE, context, eventually, pod_context, read_until, shell, streams};
 use crate::isolation::mount_new;
 
@@ -163,6 +163,30 @@ pub(crate) async fn exec_with_pipes(f: Fixture) {
     let write = async { stdin.write_all(&sent).await.map(|()| drop(stdin)).unwrap() };
     let (code, (), _) = tokio::join!(runtime.exec(&id, &command, stdio), write, stdout.read_to_end(&mut received));
     assert!(code == Ok(2) && received == sent, "{code:?}, {} bytes", received.len());
+}
+
+pub(crate) async fn exec_copies_the_output_of_children(f: Fixture) {
+    let (runtime, id) = (f.runtime(), f.start(&f.pod().await, IDLE).await);
+    let scripts =
+        [("(sleep 1; head -c 3000000 /dev/zero) & exit 3", 3_000_000), ("sleep 10000 >/dev/null 2>&1 & exit 3", 0)];
+    for (script, expected) in scripts {
+        let ((stdio, _stdin, mut stdout), command, mut received) = (streams(false), shell(script), Vec::new());
+        let (code, _) = tokio::join!(runtime.exec(&id, &command, stdio), stdout.read_to_end(&mut received));
+        assert_eq!((code, received.len()), (Ok(3), expected), "{script}");
+    }
+}
+
+pub(crate) async fn a_variable_keeps_its_bytes_or_is_rejected(f: Fixture) {
+    let (pod, script) = (f.pod().await, r#"printf %s "$V" | od -An -tx1"#);
+    let set = |config: &mut v1::ContainerConfig| {
+        config.envs = vec![v1::KeyValue { key: "V".into(), value: b"a\xff\xfez".into() }];
+    };
+    if f.backend.kind == Kind::Containerd {
+        let error = f.create(&pod, IDLE, set).await.unwrap_err().to_string();
+        return assert!(error.contains(r#""V" is not valid UTF-8"#), "{error}");
+    }
+    assert_eq!(f.output(&pod, script, set).await, "61 ff fe 7a");
+    assert_eq!(f.exec(&f.start_with(&pod, IDLE, set).await, script).await, "61 ff fe 7a");
 }
 
 pub(crate) async fn exec_with_terminal(f: Fixture) {

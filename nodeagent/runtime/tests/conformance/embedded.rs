@@ -281,6 +281,39 @@ pub(crate) async fn full_disk(f: Fixture) {
     assert_eq!(f.exited(&f.start(&pod, "head -c 2000000 /dev/zero").await).await.reason, "Completed");
 }
 
+pub(crate) async fn probes_and_terminals_end_with_their_process(f: Fixture) {
+    let (runtime, id) = (f.runtime(), f.start(&f.pod().await, IDLE).await);
+    let script = "trap '' HUP; sleep 10000 & echo started";
+    assert_eq!(f.exec(&id, script).await, "started");
+    let ((stdio, _stdin, mut stdout), command) = (streams(true), shell(script));
+    assert_eq!(tokio::join!(runtime.exec(&id, &command, stdio), read_until(&mut stdout, "started")).0, Ok(0));
+}
+
+pub(crate) async fn log_gaps_are_noted(f: Fixture) {
+    let small = f.volume("").0;
+    mount_new("tmpfs", &small, "size=256k");
+    let pod = f.pod_with(|config| config.log_directory = small.display().to_string()).await;
+    let after = |file: &str| format!("until [ -e /dev/shm/{file} ]; do sleep 0.05; done");
+    let script = format!("echo first; {}; seq 2000; {}; echo last; {IDLE}", after("full"), after("free"));
+    let id = f.start(&pod, &script).await;
+    f.logged(&id, "first").await;
+    fs::write(small.join("ballast"), vec![0; 256 << 10]).unwrap_err();
+    f.exec(&id, "touch /dev/shm/full").await;
+    let notes =
+        async || f.log(&id).await.into_iter().filter(|it| it.contains("log lines are missing")).collect::<Vec<_>>();
+    eventually("a note while the disk is full", || async { notes().await.len() == 1 }).await;
+    fs::remove_file(small.join("ballast")).unwrap();
+    f.exec(&id, "touch /dev/shm/free").await;
+    f.logged(&id, "last").await;
+    let count = |note: &String| note.split(' ').find_map(|word| word.parse::<usize>().ok());
+    let (lost, log) = (notes().await.iter().filter_map(count).sum::<usize>(), f.log(&id).await);
+    assert_eq!(lost + log.iter().filter(|it| it.starts_with("stdout F")).count(), 2002, "{log:?}");
+
+    fs::remove_file(f.status(&id).await.log_path).unwrap();
+    f.runtime().stop_container(&id, Duration::ZERO).await.unwrap();
+    assert!(notes().await[0].contains("the log file was deleted"));
+}
+
 pub(crate) async fn nothing_is_left(f: Fixture) {
     let directory = f.volume("").0;
     let snapshot = || {

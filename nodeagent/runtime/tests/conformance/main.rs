@@ -42,9 +42,11 @@ macro_rules! cases {
 fn all_cases() -> Vec<(Kind, String, Case)> {
     let basic = cases!(cases: sandbox_lifecycle container_lifecycle what_is_gone_is_not_found images_are_listed);
     let real = cases!(cases: exit_codes_and_logs start_errors stop_signal_then_kill log_rotation exec_with_pipes exec_with_terminal
+        exec_copies_the_output_of_children a_variable_keeps_its_bytes_or_is_rejected
         attach_with_stdin_once security_context seccomp volumes mount_propagation pod_namespaces host_namespaces pod_network
         limits_and_stats reopening_keeps_pods pull_from_registry);
     let own = cases!(embedded: unenforceable_settings_are_rejected stalled_clients_block_nothing attach_with_terminal dead_shim
+        probes_and_terminals_end_with_their_process log_gaps_are_noted
         shim_dies_during_a_removal pod_cgroups pause_is_confined full_disk an_exit_is_noticed_after_a_failed_request
         an_unreachable_shim_keeps_its_pod a_taken_host_port_fails_only_new_pods a_missing_mount_source_is_not_created
         a_restart_keeps_the_handler_and_foreign_files sigterm_stops_a_shim_with_its_containers nothing_is_left
