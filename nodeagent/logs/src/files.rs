@@ -1,4 +1,4 @@
-//! File operations that keep absence, damage and failure apart. Nothing is synced, like the runtime's own log files.
+//! File operations that keep absence, damage and failure apart. Lines are not synced, like the runtime's own log files.
 
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
@@ -30,6 +30,11 @@ pub(crate) fn save(path: &Path, value: &impl Serialize) -> io::Result<()> {
     create_parent(path)?;
     fs::write(&staged, document::encode(&serde_json::to_vec(value)?))?;
     fs::rename(staged, path)
+}
+
+/// Makes a new file in a new directory outlast a power failure.
+pub(crate) fn sync(path: &Path) -> io::Result<()> {
+    path.ancestors().take(3).try_for_each(|each| fs::File::open(each)?.sync_all())
 }
 
 /// `None` if the file is absent, or damaged, which is logged.

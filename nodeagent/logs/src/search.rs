@@ -143,6 +143,9 @@ impl Search {
         self.uncollected = streams.into_iter().filter(|stream| self.selects(&stream.metadata)).collect();
         self.times = self.query.since.unwrap_or(i64::MIN)..=self.query.until.unwrap_or(i64::MAX);
         self.round_began = Some(now());
+        if self.query.follow && self.query.since > self.round_began {
+            self.warn_once("every pod", "are left out until the node's clock reaches the query's start");
+        }
     }
 
     /// The namespace of these logs is unknown, so every query is warned, without details.
@@ -166,7 +169,7 @@ impl Search {
         let is_read = |pod_created, until| until >= *self.times.start() && self.is_in_namespace(pod_created, until);
         let unknown = losses.of_unknown_pods(&self.query.namespace).filter(|until| reads_backlog && is_read(0, *until));
         // Lines that are deleted later have been sent, or their cursor reports them.
-        let is_new = |loss: &Loss| loss.cause == Cause::NotCollected && loss.recorded_at >= self.arrived_at;
+        let is_new = |loss: &Loss| loss.cause != Cause::Deleted && loss.recorded_at >= self.arrived_at;
         let known = losses.matching(&|loss| {
             (reads_backlog || is_new(loss))
                 && self.selects(&loss.metadata)
@@ -177,6 +180,8 @@ impl Search {
             let what = match cause {
                 Cause::Deleted => "were deleted to make room",
                 Cause::NotCollected => "may be missing: a file was deleted before it was collected",
+                Cause::NotWritten => "are missing: the log says where and why",
+                Cause::NotSynced => "may be missing: the node went down before they were on its disk",
             };
             self.warn_once(&format!("{}/{}", metadata.pod, metadata.name), &format!("before {} {what}", time(until)));
         }
@@ -190,6 +195,10 @@ impl Search {
         let failure = stream.failure().map(|error| format!("cannot be collected: {error}"));
         if let Some(problem) = failure.or(is_behind.then(|| "are still being collected".to_owned())) {
             self.warn_once(&format!("{}/{}", stream.metadata.pod, stream.metadata.name), &problem);
+        }
+        // A client resumes at this time. That of a tail must not bring back the lines that the tail has left out.
+        if self.tail.is_none() {
+            self.round_began = self.round_began.min(Some(stream.uncollected_since()));
         }
         let (index, end) = (self.cursors.len(), stream.end());
         let start = self.ends.insert(stream.id.clone(), end).unwrap_or_else(|| stream.start());
@@ -283,7 +292,7 @@ impl Search {
         self.order.push(Reverse((next_time.map_or(time, |next| next.max(i64::MIN + 1)), index)));
     }
 
-    /// Returns when the round began, if this turn has ended it.
+    /// If this turn has ended the round, returns a time that no unsent line is before.
     fn turn(&mut self, has_caught_up: bool) -> Option<i64> {
         let begun = Instant::now();
         if self.round_began.is_none() {

@@ -301,6 +301,27 @@ async fn a_followed_log_continues_across_rotation_and_ends_with_the_container() 
 }
 
 #[tokio::test]
+async fn a_follower_that_is_behind_gets_each_rotated_file_or_a_report() {
+    let gap = "log files were rotated away while this client was behind [fairlead: log lines are missing here]\n";
+    for (deleted, expected) in [(0, "2\n3\n4\n".to_owned()), (3, format!("{gap}3\n4\n"))] {
+        let node = Node::open().await;
+        let record = |number: u8| format!("2020-01-01T00:00:01Z stdout F {number}\n");
+        node.append("0.log.0", &record(0));
+        node.append("0.log", &record(1));
+        let mut body =
+            node.send(None, "/containerLogs/default/web/main?follow=true", HeaderMap::new()).await.unwrap().into_body();
+        assert_eq!(body.frame().await.unwrap().unwrap().into_data().unwrap(), "1\n");
+        // The reader waits while there is no current file.
+        std::fs::rename(node.log("0.log"), node.log("0.log.1")).unwrap();
+        (2..4).for_each(|number| node.append(&format!("0.log.{number}"), &record(number)));
+        (0..deleted).for_each(|number| std::fs::remove_file(node.log(&format!("0.log.{number}"))).unwrap());
+        node.append("0.log", &record(4));
+        node.runtime.exit(&node.container, 0, "");
+        assert_eq!(body.collect().await.unwrap().to_bytes(), expected);
+    }
+}
+
+#[tokio::test]
 async fn exec_and_port_forward_reach_the_runtime_and_end_with_the_server() {
     let mut node = Node::open().await;
     let mut echo =

@@ -174,7 +174,7 @@ pub enum Frame {
     Warning(String),
     /// The node is still searching.
     Searching,
-    /// All lines that the node had at this time have been sent. A response without this frame is incomplete.
+    /// All lines before this time have been sent. A response without this frame is incomplete.
     CaughtUp(i64),
     /// The last frame of a response that follows. The client resumes with a new request, which is authorized again.
     Expired,

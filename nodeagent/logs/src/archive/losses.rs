@@ -21,6 +21,10 @@ pub(crate) enum Cause {
     /// To make room.
     Deleted,
     NotCollected,
+    /// The log itself reports a gap.
+    NotWritten,
+    /// The machine went down while the agent ran.
+    NotSynced,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -121,3 +121,98 @@ async fn a_loss_is_reported_after_a_restart_even_if_it_was_not_saved() {
     node.crash();
     assert_eq!(node.query("a", "").await, ["lines of a/main before T were deleted to make room"]);
 }
+
+/// Reopens the archive as if the machine had gone down under it.
+fn fail_power(node: &mut Node) {
+    let link = node.archive.settings.directory.join(boot::RUNNING);
+    fs::remove_file(&link).unwrap();
+    std::os::unix::fs::symlink("an earlier boot", link).unwrap();
+    node.crash();
+}
+
+#[tokio::test]
+async fn a_power_failure_is_reported_for_the_containers_that_were_running() {
+    let mut node = Node::new(|_| {});
+    run(&node, "deleted");
+    for pod in ["exited", "running"] {
+        node.start(pod);
+        node.print(pod, &[pod]);
+    }
+    node.archive.stream_of(&node.log("exited"), &Metadata::default).has_exited.store(true, SeqCst);
+    node.collect();
+    drop(FlushOnDrop(&node.archive));
+    assert!(fs::read_link(node.archive.settings.directory.join(boot::RUNNING)).is_err());
+    (0..2).for_each(|_| node.crash());
+    assert_eq!(node.query("*", "").await, ["deleted", "exited", "running"]);
+    fail_power(&mut node);
+    let warning = "lines of running/main before T may be missing: the node went down before they were on its disk";
+    assert_eq!(node.query("*", "").await, ["deleted", "exited", "running", warning]);
+}
+
+#[test]
+fn a_components_lines_after_a_power_failure_are_collected_whatever_the_clock_says() {
+    for hour in [1, 9] {
+        let mut node = Node::new(|_| {});
+        let log = node.directory.path().join("components/store.log");
+        let write = |hours: &[u8]| {
+            let records = hours.iter().map(|hour| format!("2020-01-01T0{hour}:00:00Z stderr F {hour}\n"));
+            fs::write(&log, records.collect::<String>()).unwrap();
+        };
+        let collect = |node: &Node| {
+            node.archive.track_components();
+            let stream = node.archive.streams().remove(0);
+            while stream.collect(&node.archive.counters) {}
+            stream.flush(&node.archive.counters);
+            stream.end()
+        };
+        files::create_parent(&log).unwrap();
+        write(&[3, 4, 5]);
+        assert_eq!(collect(&node), 3);
+        write(&[3, hour, hour]);
+        fail_power(&mut node);
+        assert_eq!(collect(&node), 5, "{hour}");
+    }
+}
+
+#[tokio::test]
+async fn a_gap_that_the_log_reports_is_a_warning_also_if_its_line_is_filtered_out() {
+    let node = Node::new(|_| {});
+    node.start("a");
+    node.print("a", &["one"]);
+    node.append(
+        "a",
+        b"2030-01-01T00:00:00Z stderr F 2 lines could not be written [fairlead: log lines are missing here]\n",
+    );
+    assert_eq!(
+        node.query("a", "grep=one").await,
+        ["one", "lines of a/main before T are missing: the log says where and why"]
+    );
+}
+
+#[tokio::test]
+async fn a_follower_resumes_before_the_lines_that_are_not_yet_collected() {
+    use fairlead_log_query::Frame;
+    use futures::StreamExt as _;
+    let node = Node::new(|_| {});
+    let resumes_at = async || {
+        let chunks = crate::search(Some(node.archive.clone()), "shop", "*", "follow=true").unwrap();
+        let frames = |chunk: Vec<u8>| serde_json::Deserializer::from_slice(&chunk).into_iter().last().unwrap().unwrap();
+        let times = chunks.map(frames).filter_map(async |frame| match frame {
+            Frame::CaughtUp(time) => Some(time),
+            _ => None,
+        });
+        Box::pin(times).next().await.unwrap()
+    };
+    node.start("a");
+    let obstacle = node.stored("a").join("metadata.new");
+    fs::create_dir_all(&obstacle).unwrap();
+    node.append("a", b"1970-01-01T00:00:05Z stdout F late\n");
+    assert!(resumes_at().await <= 5 * crate::SECOND);
+    fs::remove_dir(obstacle).unwrap();
+    let before = crate::now();
+    assert!(resumes_at().await >= before);
+
+    let ahead = format!("follow=true&since={}", before + 3600 * crate::SECOND);
+    let chunk = crate::search(Some(node.archive.clone()), "shop", "*", &ahead).unwrap().next().await.unwrap();
+    assert!(crate::testing::texts(&chunk)[0].contains("until the node's clock reaches"));
+}

@@ -3,6 +3,7 @@
 //! Locks are taken in this order: `deleting`, a stream's state, then any one of the others. Async code takes only those others,
 //! which are not held during I/O, and never that of the losses.
 
+mod boot;
 mod ledger;
 mod losses;
 mod metadata;
@@ -110,6 +111,7 @@ impl Drop for FlushOnDrop<'_> {
     fn drop(&mut self) {
         self.0.open_streams().iter().for_each(|stream| stream.flush(&self.0.counters));
         self.0.save_ledgers();
+        boot::mark_stopped(&self.0.settings.directory);
     }
 }
 
@@ -136,6 +138,13 @@ impl Archive {
         }
         let streams: Vec<_> = index.by_id.values().cloned().collect();
         counters.losses.infer(&streams, settings.expired());
+        if boot::was_interrupted(&settings.directory) {
+            streams.iter().for_each(|stream| stream.recover_from_power_failure(&counters));
+            counters.losses.save();
+        }
+        if let Err(error) = boot::mark_running(&settings.directory) {
+            tracing::warn!(path = %settings.directory.display(), %error, "cannot record that logs are being collected");
+        }
         let ledgers = files::entries(&settings.directory.join("destinations"))?.into_iter();
         let ledgers = ledgers
             .filter(|(uid, _)| !uid.contains('.'))

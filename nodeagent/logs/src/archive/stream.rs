@@ -14,7 +14,7 @@ use fairlead_log_format::lines::{Line, Lines};
 use serde::{Deserialize, Serialize};
 
 use super::losses::Cause;
-use super::metadata::Metadata;
+use super::metadata::{Metadata, Source};
 use super::pool;
 use super::segments::{Content, Piece, Segments};
 use super::tail::{Step, Tail};
@@ -28,6 +28,8 @@ const CHECKPOINT_PERIOD: Duration = Duration::from_secs(5);
 const METADATA: &str = "metadata";
 const CHECKPOINT: &str = "checkpoint";
 const SET_ASIDE: &str = ".unreadable-";
+/// The end of a line in which the runtime or the agent reports a gap; see `fairlead_cri::log_gap`.
+const GAP: &[u8] = b"[fairlead: log lines are missing here]";
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Checkpoint {
@@ -36,6 +38,9 @@ struct Checkpoint {
     number: u64,
     /// The runtime's files are deleted.
     is_closed: bool,
+    /// The container has exited, and `tail` is at the end of its log.
+    #[serde(default)]
+    is_at_exit: bool,
     /// Only in the file: a copy, for when the file `metadata` is damaged.
     metadata: Option<Box<Metadata>>,
 }
@@ -49,8 +54,9 @@ pub(super) struct State {
     saved_at: Option<Instant>,
     /// A required checkpoint has not been written. Each step retries it.
     owes_checkpoint: bool,
-    /// Without a checkpoint, the time of the last stored line.
-    skip_until: Option<i64>,
+    /// Without a usable checkpoint, the times of the stored lines that are yet to be read again. A line outside them is new, even
+    /// an earlier one: the clock may be behind after a power failure.
+    skip: Option<RangeInclusive<i64>>,
     has_metadata: bool,
     /// The directory holds a stream that could not be opened, whose blocks would hide new ones with the same numbers.
     is_occupied: bool,
@@ -71,6 +77,7 @@ pub(crate) struct Stream {
     stored: AtomicU64,
     end: AtomicU64,
     collected_until: AtomicI64,
+    last_time: AtomicI64,
     failure: Mutex<Option<String>>,
     pub(super) state: Mutex<State>,
 }
@@ -87,6 +94,7 @@ impl Stream {
             stored: state.segments.end.into(),
             end: state.segments.end.into(),
             collected_until: 0.into(),
+            last_time: 0.into(),
             failure: Mutex::default(),
             state: Mutex::new(state),
         }
@@ -112,10 +120,10 @@ impl Stream {
         let mut segments = Segments::open(directory)?;
         let last = if checkpoint.as_ref().is_some_and(|it| it.is_closed) { None } else { segments.last_block()? };
         segments.end = segments.end.max(last.map_or(0, |(end, _)| end));
-        let skip_until = last.filter(|_| checkpoint.is_none()).map(|(_, time)| time);
+        let skip = last.filter(|_| checkpoint.is_none()).map(|(_, time)| i64::MIN..=time);
         let position = checkpoint.unwrap_or_else(|| Checkpoint { number: segments.end, ..Checkpoint::default() });
         segments.end = segments.end.max(position.number);
-        let state = State { segments, position, skip_until, has_metadata, ..State::default() };
+        let state = State { segments, position, skip, has_metadata, ..State::default() };
         Ok(Stream::with_state(id, metadata.or(copy).unwrap_or_default(), state))
     }
 
@@ -140,6 +148,27 @@ impl Stream {
     /// A time at which the runtime's file had no further line; 0 while collection is behind.
     pub(crate) fn collected_until(&self) -> i64 {
         if self.is_closed() { i64::MAX } else { self.collected_until.load(SeqCst) }
+    }
+
+    /// A time that no uncollected line is before.
+    pub(crate) fn uncollected_since(&self) -> i64 {
+        self.collected_until().max(self.last_time.load(SeqCst))
+    }
+
+    /// Reports the last lines of a container that was running. A component goes on in its file, which may have lost its end, so
+    /// that neither the checkpoint's offset nor its number tells which lines are new.
+    pub(super) fn recover_from_power_failure(&self, counters: &Counters) {
+        let state = &mut *lock(&self.state);
+        if state.position.is_closed || state.position.is_at_exit {
+            return;
+        }
+        counters.losses.add(self, Cause::NotSynced, now().max(state.segments.newest().unwrap_or(0)));
+        if self.metadata.source != Some(Source::Pods)
+            && let Ok(Some((_, time))) = state.segments.last_block()
+        {
+            state.position.tail.rewind();
+            (state.position.number, state.skip) = (state.segments.end, Some(i64::MIN..=time));
+        }
     }
 
     /// Why lines are not collected now.
@@ -188,13 +217,17 @@ impl Stream {
         if !state.has_metadata || state.head.size() >= HEAD_BYTES {
             self.store(state, false, counters)?;
         }
-        let State { segments, position: Checkpoint { tail, number, .. }, head, skip_until, .. } = state;
-        let mut fresh = pool::LINES.take();
+        let State { segments, position: Checkpoint { tail, number, .. }, head, skip, .. } = state;
+        let (mut fresh, mut gap_at, mut last_time) = (pool::LINES.take(), None, None);
         let mut emit = |line: Line<'_>| {
-            if skip_until.is_some_and(|time| line.time <= time) {
+            *skip = skip.take().filter(|times| times.contains(&line.time)).map(|times| line.time..=*times.end());
+            if skip.is_some() {
                 return;
             }
-            (*skip_until, *number) = (None, *number + 1);
+            (*number, last_time) = (*number + 1, Some(line.time));
+            if line.is_stderr && line.text.ends_with(GAP) {
+                gap_at = gap_at.max(last_time);
+            }
             if *number > segments.end {
                 counters.count(&line);
                 fresh.push(line);
@@ -216,6 +249,12 @@ impl Stream {
             counters.missed_files.fetch_add(1, SeqCst);
             tracing::warn!(path = %self.metadata.path.display(), "a log file was deleted or truncated while it was being collected");
         }
+        if let Some(time) = gap_at {
+            counters.losses.add(self, Cause::NotWritten, time);
+        }
+        if let Some(time) = last_time {
+            self.last_time.store(time, SeqCst);
+        }
         match step {
             Step::Skipped => {
                 counters.losses.add(self, Cause::NotCollected, begun.min(tail.first_time().saturating_sub(1)))
@@ -230,7 +269,7 @@ impl Stream {
             self.collected_until.store(if is_complete { i64::MAX } else { begun }, SeqCst);
         }
         let is_old = state.head.count() > 0 && state.head_since.get_or_insert_with(Instant::now).elapsed() >= HEAD_AGE;
-        state.is_complete = false;
+        (state.is_complete, state.position.is_at_exit) = (false, is_complete);
         let needs_checkpoint = match step {
             // Unless the checkpoint names the file, a restart would take another file's lines for those already stored.
             Step::Began | Step::Skipped => true,
@@ -260,6 +299,8 @@ impl Stream {
         }
         if !state.has_metadata || !directory.exists() {
             files::save(&directory.join(METADATA), &self.metadata)?;
+            // After a power failure, only this tells whose lines may be missing.
+            files::sync(&directory.join(METADATA))?;
             state.has_metadata = true;
         }
         if state.head.count() > 0 {
@@ -268,7 +309,7 @@ impl Stream {
             (state.head, state.head_since) = Default::default();
         }
         let is_due = state.owes_checkpoint || state.saved_at.is_none_or(|at| at.elapsed() >= CHECKPOINT_PERIOD);
-        if is_due && (state.skip_until.is_none() || state.position.is_closed) {
+        if is_due && (state.skip.is_none() || state.position.is_closed) {
             let metadata = Some(Box::new(self.metadata.clone()));
             files::save(&directory.join(CHECKPOINT), &Checkpoint { metadata, ..state.position.clone() })?;
             state.saved_at = Some(Instant::now());

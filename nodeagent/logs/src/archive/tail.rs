@@ -144,6 +144,11 @@ impl Tail {
         self.file.unwrap_or(i64::MAX)
     }
 
+    /// Reads the current file again from its start.
+    pub(super) fn rewind(&mut self) {
+        (self.offset, self.joiner) = Default::default();
+    }
+
     /// After [`Step::Missing`], whether lines may be gone.
     pub(super) fn has_lost_file(&self) -> bool {
         self.has_gap || self.file.is_some() && !self.is_released

@@ -1,6 +1,7 @@
 //! Reads a container's log file, and follows it across rotations until the container exits.
 //!
-//! It reads only as fast as the client does. Like the kubelet, it starts in the current file and does not read rotated ones.
+//! It reads only as fast as the client does. Like the kubelet, it starts in the current file. A client that falls behind gets
+//! the files that were rotated since, and a report in the log if some may be gone.
 
 use std::io::{self, SeekFrom};
 use std::os::unix::fs::MetadataExt as _;
@@ -8,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_cri::{Error, Runtime, v1};
+use fairlead_cri::{Error, Runtime, log_gap, v1};
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _};
 use tokio::time::{Instant, sleep};
@@ -46,6 +47,10 @@ pub(super) struct Reader {
     file: Option<File>,
     /// The file that has replaced it, to be read after what remains.
     successor: Option<File>,
+    /// The last rotated file that is not after those.
+    passed: Option<PathBuf>,
+    /// Files between `file` and `successor` may have been deleted.
+    has_gap: bool,
     decoder: Decoder,
     following: Option<Following>,
     has_exited: bool,
@@ -56,6 +61,19 @@ async fn open(path: &Path) -> io::Result<Option<File>> {
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
         file => file.map(Some),
     }
+}
+
+/// The rotated files of a log in their order, each with its inode number.
+async fn rotated(path: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
+    let path = path.to_owned();
+    let list = move || {
+        let entries = path.parent().and_then(|directory| std::fs::read_dir(directory).ok()).into_iter().flatten();
+        let found = entries.flatten().filter(|entry| entry.path().with_extension("") == path);
+        let mut all: Vec<_> = found.filter_map(|entry| Some((entry.path(), entry.metadata().ok()?.ino()))).collect();
+        all.sort();
+        all
+    };
+    fairlead_task::spawn_blocking(list).await.map_err(io::Error::other)
 }
 
 /// Moves to the start of the last `lines` complete records.
@@ -85,11 +103,12 @@ impl Reader {
         decoder: Decoder,
         following: Option<Following>,
     ) -> io::Result<Reader> {
+        let passed = rotated(&path).await?.pop().map(|(last, _)| last);
         let mut file = open(&path).await?;
         if let (Some(file), Some(lines)) = (&mut file, tail_lines) {
             seek_to_tail(file, lines).await?;
         }
-        Ok(Reader { path, file, successor: None, decoder, following, has_exited: false })
+        Ok(Reader { path, file, successor: None, passed, has_gap: false, decoder, following, has_exited: false })
     }
 
     /// The next output; `None` at the end.
@@ -106,6 +125,10 @@ impl Reader {
             }
             if length == 0 && !self.wait_for_more().await? {
                 break;
+            }
+            if self.successor.is_none() && std::mem::take(&mut self.has_gap) {
+                let cause = "log files were rotated away while this client was behind";
+                return Ok(Some(self.decoder.feed(log_gap(&jiff::Timestamp::now().to_string(), cause).as_bytes())));
             }
         }
         Ok(None)
@@ -132,14 +155,26 @@ impl Reader {
         Ok(true)
     }
 
-    /// The file at the log's path, if it is not the one being read.
+    /// The file that follows the one being read, if that is no longer at the log's path.
     async fn replacement(&mut self) -> io::Result<Option<File>> {
-        let Ok(current) = tokio::fs::metadata(&self.path).await else { return Ok(None) };
-        if let Some(file) = &self.file
-            && file.metadata().await?.ino() == current.ino()
-        {
+        let Ok(at_path) = tokio::fs::metadata(&self.path).await else { return Ok(None) };
+        let own = match &self.file {
+            Some(file) => Some(file.metadata().await?),
+            None => None,
+        };
+        if own.as_ref().is_some_and(|own| own.ino() == at_path.ino()) {
             return Ok(None);
         }
-        open(&self.path).await
+        // In this order, a rotation in between shows a file twice instead of hiding it.
+        let (current, all) = (open(&self.path).await?, rotated(&self.path).await?);
+        let renamed = all.iter().find(|(_, inode)| own.as_ref().is_some_and(|own| own.ino() == *inode));
+        self.passed = self.passed.take().max(renamed.map(|(path, _)| path.clone()));
+        let Some((next, _)) = all.iter().find(|(path, _)| Some(path) > self.passed.as_ref()) else {
+            return Ok(current);
+        };
+        // The oldest files are deleted first.
+        self.has_gap |= own.is_some() && renamed.is_none();
+        self.passed = Some(next.clone());
+        open(next).await
     }
 }
