@@ -195,6 +195,23 @@ fn everyday_kubectl_commands_work_and_nothing_is_left() {
 }
 
 #[test]
+fn a_container_keeps_the_mounts_and_variables_that_its_pod_asked_for() {
+    let Some(mut cluster) = Cluster::start("1") else { return };
+    let manifests = include_str!("mounts.yaml").replace("DISK", cluster.scratch.path().to_str().unwrap());
+    cluster.run(&mut cluster.command("create -f -"), &manifests);
+    cluster.kubectl("wait --for=condition=Ready pod/mounts --timeout=120s");
+    let shell = |script| cluster.run(&mut cluster.command("exec -i mounts -- sh"), script);
+    cluster.kubectl(r#"patch configmap settings -p {"data":{"value":"second"}}"#);
+    cluster.kubectl(r#"patch secret key -p {"stringData":{"value":"second"}}"#);
+    until("both volumes are updated", || shell("cat /app/sub/a /whole/sub/a") == "second".repeat(2));
+    assert_eq!(shell("cd /app; cat covered/value sub/tls/value top sub/b /part/a"), "fixed".repeat(4) + "first");
+    let options = shell("grep ' /saved ' /proc/mounts");
+    assert!(options.contains(" ro,") && options.contains(",noexec"), "{options}");
+    assert_eq!(shell("(sleep 1; printf %s $BYTES | od -An -tx1) &"), " 61 ff fe 7a\n");
+    cluster.dev.stop();
+}
+
+#[test]
 fn an_image_is_pulled_from_a_registry_on_the_hosts_loopback() {
     if let Some(missing) = ["docker-registry", "skopeo"].into_iter().find(|program| find(program).is_none()) {
         return fairlead_dev::skip!("there is no {missing}");
