@@ -69,9 +69,8 @@ fn is_served_at(service: &Service, node: &Node) -> bool {
 fn used_on<'a>(node: &Node, service: &Service, ports: &[Port<'a>]) -> Option<Port<'a>> {
     let is_taken = |port: &Port<'_>| match node.annotation(USED_PORTS) {
         Some(used) => is_port_taken(used, port.1, port.0, service.namespace()),
-        // It is about to say.
+        // A node with a key publishes its ports soon after it joins. Until then a Service keeps its ports there, and gets no others.
         None => {
-            // The nodes that have this annotation also publish their ports.
             node.annotation(NODE_KEY).is_some()
                 && !(is_served_at(service, node) && claimed(service).any(|it| it == *port))
         }
