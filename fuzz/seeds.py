@@ -486,7 +486,8 @@ def dns_message():
         record = struct.pack(">3HI", 0xC00C, kind, 1, 30) + sized(data, 2)
         yield struct.pack(">6H", 0, 0x100, 1, 0, 0, 1) + question + edns
         yield struct.pack(">6H", 0, 0x8180, 1, 1, 1, 1) + question + 2 * record + edns
-    yield from literals("nodeagent/net/dns/src/corefile.rs", "nodeagent/net/dns/src/config.rs")
+    sources = ("corefile/mod", "corefile/forward", "template", "config", "custom_test")
+    yield from literals(*(f"nodeagent/net/dns/src/{source}.rs" for source in sources))
     body = "forward . 10.0.0.1 dns://[::1]:53 {\npolicy random\n}\nrewrite stop name exact a.b c.d\nhosts {\n10.0.0.2 a.b\n::2 c.d\n}\n"
     yield from (body, "a.b:53 c.d {\n" + body + "}\n")
 

@@ -20,6 +20,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("http", &[]),
     ("metrics", &[]),
     ("stall", &[]),
+    ("store-health", &[]),
     ("task", &["task-macros"]),
     ("task-macros", &[]),
     ("proto", &[]),
@@ -84,7 +85,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("remote", &["cri", "streams"]),
     ("nft", &[]),
     ("services", &["api", "typed", "client"]),
-    ("dns", &["typed", "client", "services", "harness"]),
+    ("dns", &["typed", "tls", "client", "services", "harness"]),
     ("ingress", &["api", "typed", "tls", "client", "services"]),
     ("proxy", &["api", "typed", "client", "component", "nft", "services", "harness"]),
     ("policy-rules", &["api", "typed", "client", "nft", "services", "harness"]),
@@ -137,7 +138,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     // The apiserver's layers, in the reverse order of a request's path. Storage and auth do not know each other.
     ("apiserver-base", &["api", "tls", "client", "kinds"]),
     ("apiserver-storage", &["proto", "api", "client", "kinds", "apiserver-base"]),
-    ("apiserver-auth", &["api", "tls", "client", "kinds", "cel", "apiserver-base"]),
+    ("apiserver-auth", &["api", "typed", "tls", "client", "kinds", "cel", "apiserver-base"]),
     ("apiserver-journal", &["api", "tls", "client", "journal", "otlp", "apiserver-base", "apiserver-auth"]),
     ("apiserver-admission", &["api", "typed", "client", "kinds", "cel", "apiserver-base", "apiserver-auth"]),
     (
@@ -309,7 +310,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 ];
 
 /// Small crates without dependencies of ours, which any other may use.
-const SHARED: [&str; 6] = ["gocompat", "http", "metrics", "stall", "task", "task-macros"];
+const SHARED: [&str; 7] = ["gocompat", "http", "metrics", "stall", "store-health", "task", "task-macros"];
 
 /// The crates of `make store` and `make store-test`, besides the shared ones.
 const STORE_ONLY: &[&str] = &[

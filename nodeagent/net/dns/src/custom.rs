@@ -1,6 +1,7 @@
 //! Keeps the stub domains and host overrides equal to the ConfigMap `kube-system/coredns-custom`.
 //!
-//! An entry that becomes invalid gets an event and keeps its last valid content. It affects no other entry.
+//! An entry that becomes invalid gets an event and keeps its last valid content. The other names that it is about are no longer
+//! forwarded.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,9 +13,10 @@ use fairlead_client::rest::Selection;
 use fairlead_client::typed::Api;
 use fairlead_typed::core_v1::ConfigMap;
 
-use crate::corefile::{self, Snippet};
+use crate::corefile::{self, Invalid, Snippet};
 use crate::records::Records;
 use crate::resolver::Resolver;
+use crate::rules::Rules;
 
 /// The ConfigMap in `kube-system` that has stub domains and host overrides.
 pub const CONFIG_MAP: &str = "coredns-custom";
@@ -45,10 +47,11 @@ pub(crate) async fn follow(context: &Context, resolver: &Resolver) {
         () = unreadable(context) => {}
     }
     loop {
-        let mut earlier = std::mem::take(&mut valid);
+        let (mut earlier, mut closed) = (std::mem::take(&mut valid), Vec::new());
         if let Some(map) = informer.lister().named(NAMESPACE, CONFIG_MAP) {
             for (key, text) in map.data().iter() {
-                let parsed = corefile::parse(key, text).inspect_err(|error| {
+                let parsed = corefile::parse(key, text).map_err(|Invalid { message: error, names }| {
+                    closed.extend(names);
                     tracing::warn!(key, error, "not applying an entry of ConfigMap {NAMESPACE}/{CONFIG_MAP}");
                     recorder.record(
                         &**map,
@@ -60,10 +63,16 @@ pub(crate) async fn follow(context: &Context, resolver: &Resolver) {
                 valid.extend(parsed.ok().or_else(|| earlier.remove(key)).map(|snippet| (key.to_owned(), snippet)));
             }
         }
-        let mut records = Records::default();
+        let (mut records, mut rules) = (Records::default(), Rules::default());
+        valid.values().for_each(|it| rules.extend(it.rules.clone()));
         valid.values().flat_map(|it| &it.records).for_each(|(name, record)| records.add(name, record.clone()));
-        resolver.zone_mut().replace(&Key::new("", CONFIG_MAP), records);
-        resolver.set_stubs(valid.values().flat_map(|it| it.stubs.clone()));
+        {
+            // No query sees the new stubs without the new records and rules.
+            let mut zone = resolver.zone_mut();
+            zone.replace(&Key::new("", CONFIG_MAP), records);
+            zone.set_rules(rules);
+            resolver.set_stubs(valid.values().flat_map(|it| it.stubs.clone()).collect(), closed);
+        }
         if changes.next().await.is_none() {
             return;
         }

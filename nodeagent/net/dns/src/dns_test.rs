@@ -23,22 +23,24 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio_util::sync::CancellationToken;
 
 use crate::cache::Cache;
-use crate::forward::{read_message, write_message};
+use crate::resolver::Resolver;
 use crate::server::FORWARDS_MAX;
+use crate::upstream::{read_message, write_message};
 use crate::wire::{self, Query, Question, Response, Transport};
 use crate::{Config, Error, Server};
 
-const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// An upstream timeout that ends only through [`skip_timeout`], and not because the machine is slow.
 const SKIPPED_TIMEOUT: Duration = Duration::from_secs(20);
 
-struct Fixture {
-    api: fake::Server,
+pub(crate) struct Fixture {
+    pub(crate) api: fake::Server,
+    pub(crate) resolver: Arc<Resolver>,
     address: SocketAddr,
 }
 
-fn start(upstreams: &[SocketAddr], upstream_timeout: Duration) -> Fixture {
+pub(crate) fn start(upstreams: &[SocketAddr], upstream_timeout: Duration) -> Fixture {
     let api = fake::Server::new([
         resource::<Service>(),
         resource::<EndpointSlice>(),
@@ -47,13 +49,13 @@ fn start(upstreams: &[SocketAddr], upstream_timeout: Duration) -> Fixture {
     ]);
     let config = Config { upstream_timeout, ..Config::new(vec![LOOPBACK], "Cluster.Local.", upstreams.to_vec()) };
     let (server, context) = (Server::bind(config).unwrap(), Context::new(api.client(1), CancellationToken::new()));
-    let address = server.addresses()[0];
+    let (address, resolver) = (server.addresses()[0], server.resolver.clone());
     fairlead_task::spawn(async move { server.run(&context).await });
-    Fixture { api, address }
+    Fixture { api, resolver, address }
 }
 
 impl Fixture {
-    fn service(&self, name: &str, spec: &str) {
+    pub(crate) fn service(&self, name: &str, spec: &str) {
         let yaml = format!("metadata: {{name: {name}, namespace: shop}}\nspec: {spec}");
         self.api.put(parse::<Service>(&yaml).into_object());
     }
@@ -74,13 +76,13 @@ impl Fixture {
     }
 
     /// The response code and the number of answers.
-    async fn ask(&self, name: &str) -> (RCODE, usize) {
+    pub(crate) async fn ask(&self, name: &str) -> (RCODE, usize) {
         let response = self.send(&Question::new(name, wire::A).to_query(7, true)).await;
         let packet = Packet::parse(&response).unwrap();
         (packet.rcode(), packet.answers.len())
     }
 
-    async fn until(&self, name: &str, expected: (RCODE, usize)) {
+    pub(crate) async fn until(&self, name: &str, expected: (RCODE, usize)) {
         let deadline = Instant::now() + PATIENCE;
         while self.ask(name).await != expected {
             assert!(Instant::now() < deadline, "{name} never became {expected:?}");
@@ -96,7 +98,7 @@ impl Fixture {
     }
 
     /// The status, then the type and data of every record, sorted. An SOA record is only named.
-    async fn dig(&self, arguments: &str) -> String {
+    pub(crate) async fn dig(&self, arguments: &str) -> String {
         let text = self.dig_raw(arguments).await;
         assert!(!text.contains("malformed") && !text.contains("mismatch"), "{text}");
         let status = text.split("status: ").nth(1).and_then(|rest| rest.split(',').next()).expect(&text);
@@ -118,7 +120,7 @@ async fn skip_timeout() {
 }
 
 /// The mock's response. The first label of the name selects it.
-fn mock_response(query: &[u8], transport: Transport) -> Option<Vec<u8>> {
+pub(crate) fn mock_response(query: &[u8], transport: Transport) -> Option<Vec<u8>> {
     let query = Packet::parse(query).unwrap();
     let (name, has_edns) = (query.questions[0].qname.clone(), query.opt().is_some());
     let mut reply = query.into_reply();
@@ -144,7 +146,7 @@ fn mock_response(query: &[u8], transport: Transport) -> Option<Vec<u8>> {
 }
 
 /// A mock resolver, and the names that it was asked by UDP. A response with a wrong id precedes each real one.
-async fn upstream() -> (SocketAddr, Arc<Mutex<Vec<String>>>) {
+pub(crate) async fn upstream() -> (SocketAddr, Arc<Mutex<Vec<String>>>) {
     let (tcp, udp) = loop {
         let tcp = TcpListener::bind(LOOPBACK).await.unwrap();
         if let Ok(udp) = UdpSocket::bind(tcp.local_addr().unwrap()).await {
@@ -226,7 +228,8 @@ async fn dig_gets_the_records_of_the_specification() {
         ("web\\.shop~ A", "NXDOMAIN; SOA"),
         ("_dns._tcp.web.shop~ SRV", "NXDOMAIN; SOA"),
         ("10-1-2.shop.pod.cluster.local A", "NXDOMAIN; SOA"),
-        ("-x 10.1.0.9", "NXDOMAIN; SOA"),
+        ("-x 10.1.0.9", "NOERROR; PTR 10-1-0-9.web.shop~"),
+        ("-x 10.2.0.9", "NXDOMAIN; SOA"),
         ("notcluster.local A", "NOERROR; A 192.0.2.1"),
         ("+edns=1 +noednsneg web.shop~ A", "BADVERS"),
         ("+opcode=update web.shop~ A", "NOTIMP"),
@@ -317,6 +320,33 @@ async fn a_slice_that_changes_its_service_leaves_the_old_one() {
     assert_eq!(dns.ask("a.shop.svc.cluster.local").await, (RCODE::NameError, 0));
     assert_eq!(dns.dig("-x 10.1.0.1").await, "NOERROR; PTR 10-1-0-1.b.shop~");
     assert_eq!(dns.ask("www.test").await, (RCODE::Refused, 0));
+}
+
+#[tokio::test]
+async fn an_address_points_to_its_most_telling_name() {
+    let dns = start(&[], PATIENCE);
+    let node = "metadata: {name: n1}\nstatus: {addresses: [{type: InternalIP, address: 192.0.2.1}]}";
+    dns.api.put(parse::<Node>(node).into_object());
+    dns.service("web", "{clusterIP: 10.0.0.5}");
+    dns.slice(
+        "web",
+        "web",
+        "{addresses: [10.1.0.1]}, {addresses: [10.1.0.2]}, {addresses: [10.1.0.3]}, {addresses: [192.0.2.1]}",
+    );
+    dns.service("db", "{clusterIP: None}");
+    dns.slice("db", "db", "{addresses: [10.1.0.1], hostname: db-0}");
+    dns.service("peers", "{clusterIP: None}");
+    dns.slice("peers", "peers", "{addresses: [10.1.0.1]}, {addresses: [10.1.0.2]}");
+    dns.until("peers.shop.svc.cluster.local", (RCODE::NoError, 2)).await;
+    dns.until("n1", (RCODE::NoError, 1)).await;
+    for (address, name) in [
+        ("10.1.0.1", "db-0.db.shop~"),
+        ("10.1.0.2", "10-1-0-2.peers.shop~"),
+        ("10.1.0.3", "10-1-0-3.web.shop~"),
+        ("192.0.2.1", "n1."),
+    ] {
+        assert_eq!(dns.dig(&format!("-x {address}")).await, format!("NOERROR; PTR {name}"));
+    }
 }
 
 #[tokio::test]
@@ -489,11 +519,11 @@ async fn stub_domains_and_overrides_follow_the_config_map() {
     dns.until("missing.corp.test", (RCODE::NameError, 0)).await;
     for (text, message) in [
         ("a {\nforwad . ::1\n}", "line 2: \"forwad . ::1\" is not supported"),
-        ("a {\nforward . tls://192.0.2.1\n}", "is not an IP address"),
+        ("a {\nforward . https://192.0.2.1\n}", "is not an IP address"),
         ("a {", "a } is missing"),
         ("}", "expected a domain"),
     ] {
-        assert!(crate::corefile::parse("a.server", text).unwrap_err().contains(message), "{text}");
+        assert!(crate::corefile::parse("a.server", text).unwrap_err().message.contains(message), "{text}");
     }
 }
 

@@ -1,21 +1,19 @@
 //! Forwarding to upstream resolvers, with failover and a cache.
 //!
-//! Each exchange has a random id and a new socket with a random port. Equal questions share one exchange. That also ends
-//! forwarding loops: a query that comes back joins the exchange that caused it, and both time out.
+//! Equal questions share one exchange. That also ends forwarding loops: a query that comes back joins the exchange that caused it,
+//! and both time out.
 
 use std::collections::HashMap;
-use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::watch;
 
 use crate::cache::Cache;
-use crate::wire::{self, Question, Response};
+use crate::upstream::{Connections, Protocol, Upstream};
+use crate::wire::{Question, Response};
 
 /// Upstream resolvers that one question is sent to.
 const ATTEMPTS_MAX: usize = 3;
@@ -25,11 +23,20 @@ type Outcome = Option<Arc<Response>>;
 
 #[derive(Debug)]
 pub(crate) struct Forwarder {
+    /// The node's resolvers.
     pub(crate) upstreams: watch::Sender<Vec<SocketAddr>>,
+    route: Route,
+    pub(crate) connections: Arc<Connections>,
     pub(crate) timeout: Duration,
     /// The index of the upstream that responded last.
     preferred: AtomicUsize,
     state: Mutex<State>,
+}
+
+#[derive(Debug)]
+enum Route {
+    Node(Protocol),
+    Fixed(Vec<Upstream>),
 }
 
 #[derive(Debug, Default)]
@@ -52,9 +59,39 @@ impl Forwarder {
     pub(crate) fn new(upstreams: Vec<SocketAddr>, timeout: Duration) -> Forwarder {
         Forwarder {
             upstreams: watch::Sender::new(upstreams),
+            route: Route::Node(Protocol::Udp),
+            connections: Arc::default(),
             timeout,
             preferred: AtomicUsize::new(0),
             state: Mutex::default(),
+        }
+    }
+
+    /// Another forwarder, with a cache of its own.
+    fn with_route(&self, route: Route) -> Forwarder {
+        let (upstreams, connections) = (self.upstreams.clone(), self.connections.clone());
+        Forwarder { upstreams, route, connections, ..Forwarder::new(Vec::new(), self.timeout) }
+    }
+
+    /// A forwarder that reaches the node's resolvers by another protocol.
+    pub(crate) fn with_protocol(&self, protocol: Protocol) -> Forwarder {
+        self.with_route(Route::Node(protocol))
+    }
+
+    /// A forwarder to other resolvers than the node's.
+    pub(crate) fn with_upstreams(&self, upstreams: Vec<Upstream>) -> Forwarder {
+        self.with_route(Route::Fixed(upstreams))
+    }
+
+    fn current_upstreams(&self) -> Vec<Upstream> {
+        match &self.route {
+            Route::Fixed(upstreams) => upstreams.clone(),
+            Route::Node(protocol) => self
+                .upstreams
+                .borrow()
+                .iter()
+                .map(|&address| Upstream { address, protocol: protocol.clone() })
+                .collect(),
         }
     }
 
@@ -63,7 +100,7 @@ impl Forwarder {
     }
 
     pub(crate) fn has_upstreams(&self) -> bool {
-        !self.upstreams.borrow().is_empty()
+        matches!(self.route, Route::Fixed(_)) || !self.upstreams.borrow().is_empty()
     }
 
     /// A cached response, with its age in seconds.
@@ -95,12 +132,12 @@ impl Forwarder {
     }
 
     async fn ask_upstreams(&self, question: &Question) -> Option<Response> {
-        let upstreams = self.upstreams.borrow().clone();
+        let upstreams = self.current_upstreams();
         let (first, count) = (self.preferred.load(Relaxed), upstreams.len());
         // A single upstream gets a second attempt, in case a datagram was lost.
         for index in (0..count.clamp(2, ATTEMPTS_MAX)).filter_map(|attempt| (first + attempt).checked_rem(count)) {
-            let upstream = upstreams[index];
-            let error = match tokio::time::timeout(self.timeout, exchange(upstream, question)).await {
+            let upstream = &upstreams[index];
+            let error = match tokio::time::timeout(self.timeout, self.connections.exchange(upstream, question)).await {
                 Ok(Ok(message)) => match Response::parse(message) {
                     Some(response) => {
                         self.preferred.store(index, Relaxed);
@@ -115,55 +152,9 @@ impl Forwarder {
             let mut state = self.state();
             if state.last_warning.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
                 state.last_warning = Some(Instant::now());
-                tracing::warn!(%upstream, name = question.name(), error, "failed to forward a DNS query");
+                tracing::warn!(upstream = %upstream.address, name = question.name(), error, "failed to forward a DNS query");
             }
         }
         None
     }
-}
-
-async fn exchange(upstream: SocketAddr, question: &Question) -> io::Result<Vec<u8>> {
-    let mut edns = true;
-    let mut message = over_udp(upstream, question, edns).await?;
-    if wire::is_format_error(&message) {
-        edns = false;
-        message = over_udp(upstream, question, edns).await?;
-    }
-    if !wire::is_truncated(&message) {
-        return Ok(message);
-    }
-    let (id, mut stream) = (rand::random(), TcpStream::connect(upstream).await?);
-    write_message(&mut stream, &question.to_query(id, edns)).await?;
-    let message = read_message(&mut stream).await?;
-    match question.is_answered_by(id, &message) {
-        true => Ok(message),
-        false => Err(io::Error::other("its response does not match the query")),
-    }
-}
-
-async fn over_udp(upstream: SocketAddr, question: &Question, edns: bool) -> io::Result<Vec<u8>> {
-    let any = if upstream.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let (id, socket) = (rand::random(), UdpSocket::bind(SocketAddr::new(any, 0)).await?);
-    socket.connect(upstream).await?;
-    socket.send(&question.to_query(id, edns)).await?;
-    let mut buffer = vec![0; 4096];
-    loop {
-        let length = socket.recv(&mut buffer).await?;
-        if question.is_answered_by(id, &buffer[..length]) {
-            return Ok(buffer[..length].to_vec());
-        }
-    }
-}
-
-/// Reads a message with its length prefix.
-pub(crate) async fn read_message(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
-    let mut message = vec![0; stream.read_u16().await?.into()];
-    stream.read_exact(&mut message).await?;
-    Ok(message)
-}
-
-/// Writes a message with its length prefix.
-pub(crate) async fn write_message(stream: &mut TcpStream, message: &[u8]) -> io::Result<()> {
-    let length = u16::try_from(message.len()).map_err(io::Error::other)?;
-    stream.write_all(&[&length.to_be_bytes(), message].concat()).await
 }

@@ -14,7 +14,11 @@ pub mod fuzzing;
 mod nodes;
 mod records;
 mod resolver;
+mod rules;
 mod server;
+mod stubs;
+mod template;
+mod upstream;
 mod wire;
 mod zone;
 
@@ -22,5 +26,7 @@ pub use config::{Config, Error, upstreams};
 pub use custom::CONFIG_MAP;
 pub use server::Server;
 
+#[cfg(test)]
+mod custom_test;
 #[cfg(test)]
 mod dns_test;

@@ -20,7 +20,15 @@ pub(crate) enum Record {
     Address(IpAddr),
     Alias(String),
     Pointer(String),
-    Service { port: u16, target: String },
+    /// A pointer to the dashed address of an endpoint that has no hostname.
+    DashedPointer {
+        target: String,
+        is_headless: bool,
+    },
+    Service {
+        port: u16,
+        target: String,
+    },
     Text(&'static str),
     NameServer,
     StartOfAuthority,
@@ -32,7 +40,7 @@ impl Record {
             Record::Address(IpAddr::V4(_)) => wire::A,
             Record::Address(IpAddr::V6(_)) => wire::AAAA,
             Record::Alias(_) => wire::CNAME,
-            Record::Pointer(_) => wire::PTR,
+            Record::Pointer(_) | Record::DashedPointer { .. } => wire::PTR,
             Record::Service { .. } => wire::SRV,
             Record::Text(_) => wire::TXT,
             Record::NameServer => wire::NS,
@@ -49,7 +57,8 @@ impl Records {
     /// Skips a record with a name that DNS cannot carry, which the API does not rule out.
     pub(crate) fn add(&mut self, name: &str, record: Record) {
         let target = match &record {
-            Record::Alias(target) | Record::Pointer(target) | Record::Service { target, .. } => target,
+            Record::Alias(target) | Record::Pointer(target) => target,
+            Record::DashedPointer { target, .. } | Record::Service { target, .. } => target,
             _ => name,
         };
         if wire::is_valid_name(name) && wire::is_valid_name(target) {
@@ -129,8 +138,9 @@ pub(crate) fn of_service(
                 let host = named.as_ref().unwrap_or(&dashed);
                 records.add(&dashed, Record::Address(address));
                 records.add(host, Record::Address(address));
-                if import.is_none() && (is_headless || named.is_some()) {
-                    records.add(&reverse_name(address), Record::Pointer(host.clone()));
+                if import.is_none() {
+                    let unnamed = || Record::DashedPointer { target: dashed.clone(), is_headless };
+                    records.add(&reverse_name(address), named.clone().map_or_else(unnamed, Record::Pointer));
                 }
                 if is_headless && !(may_avoid && unreachable.contains(address)) {
                     records.add(&name, Record::Address(address));

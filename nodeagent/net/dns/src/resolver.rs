@@ -1,14 +1,15 @@
 //! Turns a query into a response, from the zone, the cache or an upstream resolver.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use tokio::sync::SetOnce;
 
 use crate::forward::Forwarder;
+use crate::rules::Pattern;
+use crate::stubs::{Stub, Stubs};
 use crate::wire::{Code, Query, Question, Response, Transport};
-use crate::zone::{Lookup, Zone, ancestors};
+use crate::zone::{Answer, Lookup, Zone};
 
 const MEMO_ENTRIES_MAX: usize = 4096;
 
@@ -16,8 +17,7 @@ const MEMO_ENTRIES_MAX: usize = 4096;
 pub(crate) struct Resolver {
     zone: RwLock<Zone>,
     pub(crate) forwarder: Arc<Forwarder>,
-    /// By domain. The root is the empty string.
-    stubs: RwLock<HashMap<String, Arc<Forwarder>>>,
+    stubs: RwLock<Stubs>,
     /// Nothing is forwarded before, because any name may belong to a stub domain.
     has_stubs: SetOnce<()>,
 }
@@ -32,29 +32,37 @@ pub(crate) struct Memo {
 
 impl Resolver {
     pub(crate) fn new(zone: Zone, forwarder: Forwarder) -> Resolver {
-        Resolver {
-            zone: RwLock::new(zone),
-            forwarder: Arc::new(forwarder),
-            stubs: RwLock::default(),
-            has_stubs: SetOnce::new(),
-        }
+        let forwarder = Arc::new(forwarder);
+        let stubs = RwLock::new(Stubs::new(&forwarder, Vec::new(), Vec::new()));
+        Resolver { zone: RwLock::new(zone), forwarder, stubs, has_stubs: SetOnce::new() }
     }
 
-    pub(crate) fn set_stubs(&self, stubs: impl Iterator<Item = (String, Vec<SocketAddr>)>) {
-        let stubs = stubs.filter(|(domain, to)| !(domain.is_empty() && to.is_empty())).map(|(domain, to)| {
-            match to.is_empty() {
-                true => (domain, self.forwarder.clone()),
-                false => (domain, Arc::new(Forwarder::new(to, self.forwarder.timeout))),
-            }
-        });
-        *self.stubs.write().unwrap_or_else(PoisonError::into_inner) = stubs.collect();
+    /// The `closed` names are forwarded only by a stub of their own.
+    pub(crate) fn set_stubs(&self, stubs: Vec<Stub>, closed: Vec<Pattern>) {
+        *self.stubs.write().unwrap_or_else(PoisonError::into_inner) = Stubs::new(&self.forwarder, stubs, closed);
         self.has_stubs.set(()).ok();
     }
 
-    /// That of the longest stub domain of a name, or else the node's.
-    fn forwarder_of(&self, name: &str) -> Arc<Forwarder> {
-        let stubs = self.stubs.read().unwrap_or_else(PoisonError::into_inner);
-        ancestors(name).chain([""]).find_map(|domain| stubs.get(domain)).unwrap_or(&self.forwarder).clone()
+    fn stubs(&self) -> RwLockReadGuard<'_, Stubs> {
+        self.stubs.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The forwarder for a name, or else the code of its response.
+    fn forwarder_of(&self, name: &str) -> Result<Arc<Forwarder>, Code> {
+        let forwarder = self.stubs().forwarder_of(name).ok_or(Code::ServerFailure)?;
+        if forwarder.has_upstreams() { Ok(forwarder) } else { Err(Code::Refused) }
+    }
+
+    /// The same for the target of an alias. A name that a server block has rewritten goes to that block's resolvers.
+    fn forwarder_of_target(&self, answer: &Answer, target: &str) -> Result<Arc<Forwarder>, Code> {
+        let original = answer.rewritten_by_server.as_deref().filter(|original| self.stubs().has(original));
+        self.forwarder_of(original.unwrap_or(target))
+    }
+
+    /// Whether an answer is complete without the records of its target, because there is none, or no resolver for it.
+    fn is_complete(&self, answer: &Answer) -> bool {
+        let lacks_resolvers = |target| matches!(self.forwarder_of_target(answer, target), Err(Code::Refused));
+        answer.target.as_deref().is_none_or(lacks_resolvers)
     }
 
     fn zone(&self) -> RwLockReadGuard<'_, Zone> {
@@ -83,9 +91,7 @@ impl Resolver {
         }
         let (name, kind) = (question.name(), question.kind());
         match zone.lookup(&name, kind, query.limit) {
-            Lookup::Found(answer) if answer.target.as_ref().is_some_and(|it| self.forwarder_of(it).has_upstreams()) => {
-                return false;
-            }
+            Lookup::Found(answer) if !self.is_complete(&answer) => return false,
             Lookup::Found(answer) => match zone.encode(&name, kind, &answer, None) {
                 Some(response) => {
                     query.respond(&response, 0, out);
@@ -96,12 +102,12 @@ impl Resolver {
                 }
                 None => query.reject(Code::ServerFailure, out),
             },
-            Lookup::Failed => query.reject(Code::ServerFailure, out),
+            Lookup::Failed(code) => query.reject(code, out),
             Lookup::Outside if !self.has_stubs.initialized() => return false,
-            Lookup::Outside if !self.forwarder_of(&name).has_upstreams() => query.reject(Code::Refused, out),
-            Lookup::Outside => match self.forwarder_of(&name).cached(question) {
-                Some((response, age)) => query.respond(&response, age, out),
-                None => return false,
+            Lookup::Outside => match self.forwarder_of(&name).map(|forwarder| forwarder.cached(question)) {
+                Ok(Some((response, age))) => query.respond(&response, age, out),
+                Ok(None) => return false,
+                Err(code) => query.reject(code, out),
             },
         }
         true
@@ -125,15 +131,20 @@ impl Resolver {
         let (name, kind) = (question.name(), question.kind());
         let lookup = self.zone().lookup(&name, kind, query.limit);
         match lookup {
-            Lookup::Failed => return None,
-            Lookup::Outside if !self.forwarder_of(&name).has_upstreams() => query.reject(Code::Refused, out),
-            Lookup::Outside => {
-                let (response, age) = self.forwarder_of(&name).resolve(&question).await?;
-                query.respond(&response, age, out);
-            }
+            Lookup::Failed(code) => query.reject(code, out),
+            Lookup::Outside => match self.forwarder_of(&name) {
+                Ok(forwarder) => {
+                    let (response, age) = forwarder.resolve(&question).await?;
+                    query.respond(&response, age, out);
+                }
+                Err(code) => query.reject(code, out),
+            },
             Lookup::Found(answer) => {
                 let outside = match &answer.target {
-                    Some(target) => Some(self.forwarder_of(target).resolve(&Question::new(target, kind)).await?),
+                    Some(target) => {
+                        let forwarder = self.forwarder_of_target(&answer, target).ok()?;
+                        Some(forwarder.resolve(&Question::new(target, kind)).await?)
+                    }
                     None => None,
                 };
                 let outside = outside.as_ref().map(|(response, age)| (&**response, *age));

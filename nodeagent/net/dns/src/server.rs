@@ -19,9 +19,10 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::config::{Config, Error, name_servers};
-use crate::forward::{Forwarder, read_message, write_message};
+use crate::forward::Forwarder;
 use crate::records::{self, Records};
 use crate::resolver::{Memo, Resolver};
+use crate::upstream::{read_message, write_message};
 use crate::wire::{self, Code, Query, Transport};
 use crate::zone::Zone;
 
@@ -46,7 +47,7 @@ pub struct Server {
     /// With their aliases.
     own: Vec<SocketAddr>,
     domain: String,
-    resolver: Arc<Resolver>,
+    pub(crate) resolver: Arc<Resolver>,
     resolv_conf: Option<PathBuf>,
     unreachable: watch::Receiver<Unreachable>,
 }
@@ -262,7 +263,7 @@ mod tests {
     async fn upstreams_follow_the_resolv_conf() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let resolver = Arc::new(Resolver::new(Zone::new("test", []), Forwarder::new(Vec::new(), Duration::ZERO)));
-        resolver.set_stubs(std::iter::empty());
+        resolver.set_stubs(Vec::new(), Vec::new());
         fairlead_task::spawn(follow_upstreams(file.path().into(), vec![([192, 0, 2, 9], 53).into()], resolver.clone()));
         for (text, last) in [("nameserver 192.0.2.1", 1), ("", 1), ("nameserver 192.0.2.9\nnameserver 192.0.2.2", 2)] {
             std::fs::write(&file, text).unwrap();

@@ -32,6 +32,13 @@ const RECURSION_AVAILABLE: u16 = 0x0080;
 const CHECKING_DISABLED: u16 = 0x0010;
 const RCODE: u16 = 0x000f;
 
+/// The type of records with this name, in any case.
+pub(crate) fn kind_of(name: &str) -> Option<u16> {
+    let common = [("A", A), ("NS", NS), ("CNAME", CNAME), ("SOA", SOA), ("PTR", PTR), ("TXT", TXT), ("AAAA", AAAA)];
+    let others = [("SRV", SRV), ("ANY", ANY), ("MX", 15), ("SVCB", 64), ("HTTPS", 65), ("CAA", 257)];
+    common.into_iter().chain(others).find(|(each, _)| each.eq_ignore_ascii_case(name)).map(|(_, kind)| kind)
+}
+
 /// Response codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Code {

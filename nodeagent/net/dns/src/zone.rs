@@ -11,15 +11,16 @@ use simple_dns::rdata::{self, RData};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, QCLASS, QTYPE, RCODE, ResourceRecord, TYPE};
 
 use crate::records::{CLUSTERSET, Record, Records};
-use crate::wire::{self, Response};
+use crate::rules::Rules;
+use crate::wire::{self, Code, Response};
 
 /// The TTL of cluster records and of negative responses, in seconds.
 const TTL: u32 = 5;
-/// The longest chain of ExternalName Services.
+/// The longest chain of ExternalName Services and rewrites.
 const ALIASES_MAX: usize = 8;
 /// The Service under which charts expect the name server. Its name has this server's addresses unless it exists.
 const KUBE_DNS: (&str, &str) = ("kube-system", "kube-dns");
-/// In place of a namespace, in the keys of the nodes' records. These yield to all others of their name.
+/// In place of a namespace, in the keys of the nodes' records.
 pub(crate) const NODES: &str = "Nodes";
 /// The size of the smallest record that we encode.
 const RECORD_SIZE_MIN: usize = 14;
@@ -39,6 +40,7 @@ pub(crate) struct Zone {
     mailbox: String,
     nodes: HashMap<String, Node>,
     owned: HashMap<Key, Vec<String>>,
+    rules: Rules,
     /// Counts changes.
     pub(crate) serial: u32,
     /// Whether the first complete lists of Services and EndpointSlices are in.
@@ -49,8 +51,8 @@ pub(crate) enum Lookup {
     Found(Answer),
     /// The name is not the cluster's.
     Outside,
-    /// The caches have not synced, or aliases form a loop.
-    Failed,
+    /// The caches have not synced, aliases form a loop, or a template asks for this error.
+    Failed(Code),
 }
 
 #[derive(Debug, Default)]
@@ -61,6 +63,18 @@ pub(crate) struct Answer {
     is_negative: bool,
     /// The name outside the cluster that the last alias points to.
     pub(crate) target: Option<String>,
+    /// The name that a server block has rewritten to `target`.
+    pub(crate) rewritten_by_server: Option<String>,
+}
+
+/// Of the records of a name, only those with the lowest rank are served.
+fn rank((owner, record): &(Key, Record)) -> u8 {
+    match record {
+        _ if owner.namespace() == NODES => 2,
+        Record::DashedPointer { is_headless: true, .. } => 1,
+        Record::DashedPointer { is_headless: false, .. } => 3,
+        _ => 0,
+    }
 }
 
 /// The name and all names above it.
@@ -77,8 +91,9 @@ impl Zone {
         records.add(domain, Record::NameServer);
         records.add(&format!("dns-version.{domain}"), Record::Text("1.1.0"));
         servers.into_iter().for_each(|address| records.add(&name_server, Record::Address(address)));
-        let (nodes, owned) = Default::default();
-        let mut zone = Zone { domain: domain.into(), name_server, mailbox, nodes, owned, serial: 0, is_synced: false };
+        let (nodes, owned, rules) = Default::default();
+        let mut zone =
+            Zone { domain: domain.into(), name_server, mailbox, nodes, owned, rules, serial: 0, is_synced: false };
         zone.replace(&Key::new("", ""), records);
         zone.replace(&Key::new(KUBE_DNS.0, KUBE_DNS.1), Records::default());
         zone
@@ -113,6 +128,10 @@ impl Zone {
         }
     }
 
+    pub(crate) fn set_rules(&mut self, rules: Rules) {
+        (self.rules, self.serial) = (rules, self.serial.wrapping_add(1));
+    }
+
     /// The labels before the cluster domain, each followed by a dot; `None` for a name outside it.
     fn relative<'n>(&self, name: &'n str) -> Option<&'n str> {
         name.strip_suffix(&self.domain).filter(|rest| rest.is_empty() || rest.ends_with('.'))
@@ -130,8 +149,8 @@ impl Zone {
     /// `None` if the name does not exist. Pod names, `<dashed address>.<namespace>.pod`, are computed.
     fn records(&self, name: &str) -> Option<Vec<Cow<'_, Record>>> {
         if let Some(node) = self.nodes.get(name) {
-            let has_others = node.records.iter().any(|(owner, _)| owner.namespace() != NODES);
-            let records = node.records.iter().filter(|(owner, _)| !has_others || owner.namespace() != NODES);
+            let lowest = node.records.iter().map(rank).min();
+            let records = node.records.iter().filter(|record| Some(rank(record)) == lowest);
             return Some(records.map(|(_, record)| Cow::Borrowed(record)).collect());
         }
         match *self.relative(name)?.split_terminator('.').collect::<Vec<_>>() {
@@ -146,51 +165,84 @@ impl Zone {
 
     /// Looks up a lowercase name. Several records come in a random rotation, and only a few more than fit in `limit` bytes.
     pub(crate) fn lookup(&self, name: &str, kind: u16, limit: usize) -> Lookup {
-        let is_reverse = name.ends_with(".in-addr.arpa") || name.ends_with(".ip6.arpa");
-        if !self.has(name) && !is_reverse {
-            return Lookup::Outside;
-        }
-        if !self.is_synced {
-            return Lookup::Failed;
-        }
-        if is_reverse && !self.has(name) {
-            return Lookup::Outside;
-        }
-        let (mut answer, mut name, most) = (Answer::default(), name.to_owned(), limit / RECORD_SIZE_MIN);
+        let (mut answer, mut name) = (Answer::default(), name.to_owned());
+        let wants_alias = [wire::CNAME, wire::ANY].contains(&kind);
         for _ in 0..=ALIASES_MAX {
-            let Some(mut records) = self.records(&name) else {
-                return Lookup::Found(Answer { is_name_error: true, is_negative: true, ..answer });
+            let asked = name.clone();
+            answer.rewritten_by_server = None;
+            if let Some(rewritten) = self.rules.rewrite(&asked) {
+                if !wire::is_valid_name(&asked) || !wire::is_valid_name(&rewritten.name) {
+                    return Lookup::Found(Answer { is_name_error: true, is_negative: true, ..answer });
+                }
+                answer.records.push((asked.clone(), Record::Alias(rewritten.name.clone())));
+                if wants_alias {
+                    return Lookup::Found(answer);
+                }
+                answer.rewritten_by_server = rewritten.is_by_server.then(|| asked.clone());
+                name = rewritten.name;
+            }
+            let alias = match self.rules.template(&asked, &name, kind) {
+                Some(Ok(records)) => {
+                    answer.is_negative = records.is_empty();
+                    answer.records.extend_from_slice(&records);
+                    if let [(_, Record::Alias(target))] = &records[..] { Some(target.clone()) } else { None }
+                }
+                Some(Err(Code::NameError)) => {
+                    return Lookup::Found(Answer { is_name_error: true, is_negative: true, ..answer });
+                }
+                Some(Err(code)) => return Lookup::Failed(code),
+                None => {
+                    let (is_own, is_reverse) =
+                        (self.has(&name), name.ends_with(".in-addr.arpa") || name.ends_with(".ip6.arpa"));
+                    if !self.is_synced && (is_own || is_reverse) {
+                        return Lookup::Failed(Code::ServerFailure);
+                    }
+                    if !is_own && answer.records.is_empty() {
+                        return Lookup::Outside;
+                    }
+                    if !is_own {
+                        return Lookup::Found(Answer { target: Some(name), ..answer });
+                    }
+                    self.add_records(&name, kind, limit, &mut answer)
+                }
             };
-            if let Some(alias @ Record::Alias(target)) = records.first().map(AsRef::as_ref)
-                && ![wire::CNAME, wire::ANY].contains(&kind)
-            {
-                answer.records.push((std::mem::replace(&mut name, target.clone()), alias.clone()));
-                if !self.has(&name) {
-                    return Lookup::Found(Answer { target: Some(name), ..answer });
-                }
-                continue;
+            match alias.filter(|_| !wants_alias) {
+                Some(target) => name = target,
+                None => return Lookup::Found(answer),
             }
-            records.retain(|record| record.kind() == kind || kind == wire::ANY);
-            answer.is_negative = records.is_empty();
-            if records.len() > 1 {
-                let first = rand::random_range(0..records.len());
-                records.rotate_left(first);
-            }
-            records.truncate(most);
-            let mut targets = HashSet::new();
-            for record in &records {
-                answer.records.push((name.clone(), record.as_ref().clone()));
-                if let Record::Service { target, .. } = record.as_ref()
-                    && targets.insert(target)
-                    && let Some(node) = self.nodes.get(target)
-                {
-                    let addresses = node.records.iter().filter(|(_, record)| matches!(record, Record::Address(_)));
-                    answer.additional.extend(addresses.map(|(_, record)| (target.clone(), record.clone())));
-                }
-            }
-            return Lookup::Found(answer);
         }
-        Lookup::Failed
+        Lookup::Failed(Code::ServerFailure)
+    }
+
+    /// Adds the records of a name that the zone has. If that is an alias, returns its target.
+    fn add_records(&self, name: &str, kind: u16, limit: usize, answer: &mut Answer) -> Option<String> {
+        let Some(mut records) = self.records(name) else {
+            (answer.is_name_error, answer.is_negative) = (true, true);
+            return None;
+        };
+        if let Some(alias @ Record::Alias(target)) = records.first().map(AsRef::as_ref) {
+            answer.records.push((name.to_owned(), alias.clone()));
+            return Some(target.clone());
+        }
+        records.retain(|record| record.kind() == kind || kind == wire::ANY);
+        answer.is_negative = records.is_empty();
+        if records.len() > 1 {
+            let first = rand::random_range(0..records.len());
+            records.rotate_left(first);
+        }
+        records.truncate(limit / RECORD_SIZE_MIN);
+        let mut targets = HashSet::new();
+        for record in &records {
+            answer.records.push((name.to_owned(), record.as_ref().clone()));
+            if let Record::Service { target, .. } = record.as_ref()
+                && targets.insert(target)
+                && let Some(node) = self.nodes.get(target)
+            {
+                let addresses = node.records.iter().filter(|(_, record)| matches!(record, Record::Address(_)));
+                answer.additional.extend(addresses.map(|(_, record)| (target.clone(), record.clone())));
+            }
+        }
+        None
     }
 
     fn resource_record<'a>(&'a self, name: &'a str, record: &'a Record) -> Option<ResourceRecord<'a>> {
@@ -199,7 +251,7 @@ impl Zone {
             Record::Address(IpAddr::V4(address)) => RData::A((*address).into()),
             Record::Address(IpAddr::V6(address)) => RData::AAAA((*address).into()),
             Record::Alias(target) => RData::CNAME(encode(target).into()),
-            Record::Pointer(target) => RData::PTR(encode(target).into()),
+            Record::Pointer(target) | Record::DashedPointer { target, .. } => RData::PTR(encode(target).into()),
             Record::Service { port, target } => {
                 RData::SRV(rdata::SRV { priority: 0, weight: 100, port: *port, target: encode(target) })
             }
