@@ -2,13 +2,14 @@
 //!
 //! A reset needs the connection's sequence number, which connection tracking does not reveal. But a client answers any SYN on an
 //! established connection with an ACK (RFC 5961, section 4). That ACK begins a new flow, and whatever serves the address now resets
-//! the connection. The segment is a SYN-ACK, for which connection tracking creates no entry. It is sent once, and over IPv4 only.
+//! the connection. The segment is a SYN-ACK that connection tracking does not see. It is sent once, and over IPv4 only.
 
 use std::io;
 use std::net::{SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
 use fairlead_nft::conntrack::Flow;
+use fairlead_nft::{Item, Name, text};
 use socket2::{Domain, Protocol, Socket, Type};
 
 /// `IPPROTO_RAW`: the packets include their IP header.
@@ -17,6 +18,12 @@ const TCP: u8 = 6;
 const SYN_ACK: u8 = 0x12;
 /// How long the socket's buffer may stay full. The remaining clients are then left out.
 const SEND_WITHIN: Duration = Duration::from_secs(1);
+
+/// The chain that exempts the segments from connection tracking. That would class them as invalid, which many firewalls drop.
+pub(crate) fn untracked() -> Item {
+    let rule = text!("tcp flags == syn | ack tcp sequence 0 tcp ackseq 0 tcp window 0 notrack");
+    Item::base_chain(&Name::new("challenges"), text!("type filter hook output priority -300"), vec![rule])
+}
 
 /// The kernel fills in the length and the checksum of the IP header.
 fn packet(from: SocketAddrV4, to: SocketAddrV4) -> Vec<u8> {

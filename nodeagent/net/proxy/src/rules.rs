@@ -4,7 +4,7 @@
 //! endpoints. Chains are named after their rules, so all Services with the same number of endpoints and the same policies share
 //! one, and a Service is only map elements. Session affinity and source ranges need chains of their own.
 //!
-//! All chains are of type `nat`, so only the first packet of a connection passes them.
+//! All chains of Services are of type `nat`, so only the first packet of a connection passes them.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -87,6 +87,7 @@ pub(crate) fn base(host: &Host) -> Vec<Item> {
         hook("prerouting", -100, services.clone()),
         hook("output", -100, services),
         hook("postrouting", 100, postrouting),
+        crate::challenge::untracked(),
     ]);
     items
 }

@@ -112,6 +112,24 @@ async fn a_removed_endpoint_keeps_its_connections_until_it_is_unreachable() {
 }
 
 #[tokio::test]
+async fn readers_are_reset_behind_a_firewall_that_drops_invalid_packets() {
+    fairlead_nft::skip_without_root!();
+    let mut lab = Lab::started(config()).await;
+    for hook in ["input", "output"] {
+        lab.node.shell(&format!(
+            "nft 'add table inet firewall; add chain inet firewall at-{hook} {{ type filter hook {hook} priority 0; }}; \
+             add rule inet firewall at-{hook} ct state invalid drop'"
+        ));
+    }
+    lab.web("", &[FAR]).await;
+    let mut connections = lab.connect_to_far().await;
+    lab.set_endpoints(&[A]).await;
+    expect_intact(&mut connections).await;
+    lab.suspect_far(true).await;
+    expect_reset(connections).await;
+}
+
+#[tokio::test]
 async fn an_unreachable_apiserver_keeps_its_connections_when_its_lease_expires() {
     fairlead_nft::skip_without_root!();
     let mut lab = Lab::started(config()).await;
