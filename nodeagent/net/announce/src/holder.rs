@@ -113,15 +113,28 @@ impl Holder {
         std::array::from_fn(|_| others.next().unwrap_or_default())
     }
 
+    fn interface_with(&self, address: HardwareAddress) -> Option<u32> {
+        self.hardware.iter().find(|(_, own)| **own == address).map(|(index, _)| *index)
+    }
+
     /// One tick of all elections.
     pub(crate) async fn tick(&mut self) -> Result<()> {
-        for (index, link) in &self.links {
-            for frame in link.receive() {
-                // Another interface of this node may be on the same link, and answer too.
-                match self.hardware.iter().find(|(_, own)| **own == frame.sender) {
-                    Some((other, _)) => _ = self.neighbours.entry(*index).or_default().insert(*other),
-                    None => self.decisions.hear(*index, frame),
-                }
+        let received = self.links.iter().flat_map(|(index, link)| link.receive().map(move |frame| (*index, frame)));
+        let received = Vec::from_iter(received);
+        let is_rival = |frame: &Frame| {
+            frame.message == Message::Announcement
+                && self.held.contains(&frame.address)
+                && self.interface_with(frame.sender).is_none()
+        };
+        // The kernel answers on a new interface as soon as that is up, and so before the next update.
+        if received.iter().any(|(_, frame)| is_rival(frame)) {
+            self.hardware = kernel::hardware_addresses(&Netlink::connect()?).await?;
+        }
+        for (index, frame) in received {
+            // Another interface of this node may be on the same link, and answer too.
+            match self.interface_with(frame.sender) {
+                Some(other) => _ = self.neighbours.entry(index).or_default().insert(other),
+                None => self.decisions.hear(index, frame),
             }
         }
         let frames = self.decisions.tick();

@@ -136,3 +136,25 @@ async fn an_address_leaves_a_node_that_is_cordoned_or_shuts_down() {
     assert!(machine.held().is_empty());
     lab.expect_owner(1).await;
 }
+
+#[tokio::test]
+async fn a_holder_keeps_its_address_when_it_gets_more_interfaces_on_the_link() {
+    fairlead_nft::skip_without_root!();
+    let lab = Lab::start(1);
+    lab.assign("web", WEB);
+    lab.expect_owner(0).await;
+    let (holder, link) = (&lab.nodes[0].namespace, lab.listen());
+    for number in 1..=3 {
+        lab.client.shell(&format!(
+            "ip link add new{number} type veth peer name new{number} netns {}; ip link set new{number} master lan up",
+            holder.path()
+        ));
+        holder.shell(&format!("ip link set new{number} up"));
+        let has_all = |frame: &Frame| {
+            assert_ne!(frame.message, Message::Released);
+            matches!(frame.message, Message::Holding(_)) && frame.extension.aliases[number - 1] != [0; 6]
+        };
+        expect_frames("the holder names the new interface as its own", &link, 1, has_all).await;
+        assert_eq!(lab.nodes[0].addresses(), [WEB]);
+    }
+}
