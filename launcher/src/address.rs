@@ -1,6 +1,7 @@
 //! An agent's own address: the one from which it reaches the servers.
 //!
-//! That is never a server's address. If the machine has one, it is a floating or an announced one, which moves on.
+//! A route to an address of the machine itself proves nothing: that may be a floating or an announced one, which moves on. The
+//! address of a proxy on the machine is found all the same, as the source of the routes to the servers behind it.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -18,15 +19,10 @@ fn servers(balancer: &Balancer) -> Vec<SocketAddr> {
     balancer.servers().into_iter().filter_map(|server| server.parse().ok()).collect()
 }
 
-fn is_own(source: IpAddr, servers: &[SocketAddr]) -> bool {
-    !source.is_loopback() && servers.iter().all(|server| server.ip() != source)
-}
-
-/// The servers, each with the source address of its route.
+/// The servers on other machines, each with the source address of its route.
 fn routes(balancer: &Balancer) -> impl Iterator<Item = (SocketAddr, IpAddr)> {
-    let servers = servers(balancer);
-    let routes = servers.clone().into_iter().filter_map(|server| Some((server, host::source_address(server.ip())?)));
-    routes.filter(move |(_, source)| is_own(*source, &servers))
+    let routes = servers(balancer).into_iter().filter_map(|server| Some((server, host::source_address(server.ip())?)));
+    routes.filter(|(server, source)| !source.is_loopback() && *source != server.ip())
 }
 
 /// The address to start with. It needs no running server.
@@ -87,6 +83,23 @@ mod tests {
             Some([198, 18, 0, 2].into())
         );
         assert!(working(&Balancer::new(vec![floating])).await.is_empty());
+    }
+
+    #[tokio::test]
+    async fn the_address_of_a_proxy_on_the_machine_is_the_agents_if_it_leads_to_the_servers() {
+        fairlead_nft::skip_without_root!();
+        let machine = fairlead_nft::lab::Namespace::enter();
+        let server = machine.another();
+        machine.shell(&format!(
+            "ip link add one up type veth peer name two netns {}; ip address add 198.19.0.2/24 dev one",
+            server.path()
+        ));
+        server.shell("ip link set two up; ip address add 198.19.0.1/24 dev two");
+        let _listener = server.inside(|| std::net::TcpListener::bind("198.19.0.1:6443")).unwrap();
+        let (proxy, own) = ("198.19.0.2:16443".to_owned(), IpAddr::from([198, 19, 0, 2]));
+        let balancer = Balancer::new(vec![proxy.clone(), "198.19.0.1:6443".into()]);
+        assert_eq!((guess(&balancer), working(&balancer).await), (Some(own), vec![own]));
+        assert_eq!(guess(&Balancer::new(vec![proxy])), None, "alone, it could be a floating one");
     }
 
     #[tokio::test(start_paused = true)]
