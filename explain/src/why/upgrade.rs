@@ -46,7 +46,7 @@ pub struct Upgrade {
 type Found<'f> = Vec<(&'f Object, Report)>;
 
 impl Upgrade {
-    /// A report with one finding for each object.
+    /// A report with one finding for each object and cause.
     ///
     /// # Errors
     /// The next query, if the facts do not suffice.
@@ -63,8 +63,8 @@ impl Upgrade {
         let mut report = match found.len() {
             0 if cx.is_complete() => Report::new(Verdict::Healthy, "Healthy", "the upgrade affects no object".into()),
             0 => unknown("the upgrade affects no object that could be read".to_owned()),
-            1 => suspect("Upgrade", "1 object needs attention before the upgrade".to_owned()),
-            count => suspect("Upgrade", format!("{count} objects need attention before the upgrade")),
+            1 => suspect("Upgrade", "1 finding needs attention before the upgrade".to_owned()),
+            count => suspect("Upgrade", format!("{count} findings need attention before the upgrade")),
         };
         let finding =
             |(object, report): (_, Report)| Finding { object: Reference::of(object), report: report.sanitized() };

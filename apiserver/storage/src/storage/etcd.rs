@@ -419,7 +419,8 @@ mod tests {
             ("grpc: received message larger than max (2500000 vs. 2097152)", true),
             ("etcdserver: too many requests", false),
         ] {
-            let code = tonic::Code::ResourceExhausted;
+            // ResourceExhausted, in all three cases.
+            let code = 8.into();
             let refused = etcd::Error::Refused { endpoint: String::new(), code, message: message.to_owned() };
             assert_eq!(matches!(write_error(refused), Error::RequestTooLarge), is_too_large, "{message}");
         }
