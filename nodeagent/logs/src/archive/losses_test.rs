@@ -92,6 +92,24 @@ async fn a_clock_that_is_set_back_repeats_no_rotated_file() {
     assert_eq!(node.query("a", "").await, ["5", "3", "4"]);
 }
 
+#[tokio::test]
+async fn without_a_checkpoint_a_step_of_the_clock_repeats_and_loses_no_line() {
+    let mut node = Node::new(|_| {});
+    node.start("a");
+    let print =
+        |node: &Node, hour: u64| node.append("a", format!("2020-01-01T0{hour}:00:00Z stdout F {hour}\n").as_bytes());
+    for (stamp, hour) in [(1, 5), (2, 3)] {
+        print(&node, hour);
+        node.collect();
+        drop(FlushOnDrop(&node.archive));
+        node.rotate("a", stamp);
+    }
+    print(&node, 2);
+    fs::write(node.stored("a").join("checkpoint"), "").unwrap();
+    node.crash();
+    assert_eq!(node.query("a", "").await, ["5", "3", "2"]);
+}
+
 #[test]
 fn lines_that_are_deleted_during_their_request_count_once() {
     let node = Node::new(|_| {});

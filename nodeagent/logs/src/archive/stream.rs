@@ -54,7 +54,7 @@ pub(super) struct State {
     saved_at: Option<Instant>,
     /// A required checkpoint has not been written. Each step retries it.
     owes_checkpoint: bool,
-    /// Without a usable checkpoint, the times of the stored lines that are yet to be read again. A line outside them is new, even
+    /// Without a checkpoint or the last stored line to go by, the times of the stored lines that are yet to be read again. A line outside them is new, even
     /// an earlier one: the clock may be behind after a power failure.
     skip: Option<RangeInclusive<i64>>,
     has_metadata: bool,
@@ -80,6 +80,25 @@ pub(crate) struct Stream {
     last_time: AtomicI64,
     failure: Mutex<Option<String>>,
     pub(super) state: Mutex<State>,
+}
+
+/// How many of the lines in a log's files are stored, if those files still have the last stored one. Times alone do not tell after a
+/// step of the clock.
+fn count_stored(segments: &Segments, log: &Path) -> Option<u64> {
+    let piece = segments.read(segments.end.checked_sub(1)?, &(i64::MIN..=i64::MAX)).ok()?;
+    let Content::Lines(lines) = piece.content else { return None };
+    let (last, mut tail) = (lines.iter().last()?, Tail::default());
+    let (mut count, mut is_found) = (0, false);
+    while !is_found {
+        let mut emit = |line: Line<'_>| {
+            count += u64::from(!is_found);
+            is_found |= (line.time, line.text) == (last.time, last.text);
+        };
+        if !tail.step(log, true, &mut emit).ok()?.may_have_more() {
+            break;
+        }
+    }
+    (is_found && count <= segments.end).then_some(count)
 }
 
 impl Stream {
@@ -120,8 +139,11 @@ impl Stream {
         let mut segments = Segments::open(directory)?;
         let last = if checkpoint.as_ref().is_some_and(|it| it.is_closed) { None } else { segments.last_block()? };
         segments.end = segments.end.max(last.map_or(0, |(end, _)| end));
-        let skip = last.filter(|_| checkpoint.is_none()).map(|(_, time)| i64::MIN..=time);
-        let position = checkpoint.unwrap_or_else(|| Checkpoint { number: segments.end, ..Checkpoint::default() });
+        let log = metadata.as_ref().filter(|_| checkpoint.is_none()).map(|metadata| &metadata.path);
+        let stored = log.and_then(|log| count_stored(&segments, log));
+        let skip = last.filter(|_| checkpoint.is_none() && stored.is_none()).map(|(_, time)| i64::MIN..=time);
+        let number = segments.end - stored.unwrap_or(0);
+        let position = checkpoint.unwrap_or_else(|| Checkpoint { number, ..Checkpoint::default() });
         segments.end = segments.end.max(position.number);
         let state = State { segments, position, skip, has_metadata, ..State::default() };
         Ok(Stream::with_state(id, metadata.or(copy).unwrap_or_default(), state))
