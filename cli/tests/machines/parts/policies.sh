@@ -125,3 +125,13 @@ covered() { prints 1 "kubectl exec $1 -- busybox awk '\$2 == \"/proc/sys\" { n++
 eventually covered builder 0
 covered writer 1
 eventually prints 1 'kubectl get events --field-selector reason=IgnoredSetting -o jsonpath={..involvedObject.name}' builder
+
+if [ -n "$RELEASE_BIN" ]; then
+    step 'a node that goes back to the release after a flush has an open tunnel again'
+    stop 2
+    on 2 'nft flush ruleset'
+    profile[2]=${profile[3]}
+    start_node 2 "$(manual cluster/setup.md 'fairlead agent')"
+    eventually from_three
+    eventually prints 2 'nft list tables | grep -c guard || true' 0
+fi
