@@ -6,6 +6,7 @@
 
 use super::evidence::{Evidence, Injected};
 use super::verdict::{Findings, Verdict};
+use crate::history::admin::ADMIN_FROM;
 use crate::history::{Phase, WatchStep};
 
 pub(super) fn check(evidence: &Evidence<'_>) -> Verdict {
@@ -19,10 +20,11 @@ pub(super) fn check(evidence: &Evidence<'_>) -> Verdict {
     }
     let mut findings = Findings::default();
     evidence.faults.iter().for_each(|_| findings.judged());
+    // As the report's head counts them.
+    let ended = evidence.ops.iter().filter(|op| op.returned.is_some() && op.member < ADMIN_FROM).count();
     findings.verdict_with(Some(format!(
-        "{} faults, {} operations, {} watches",
+        "{} faults, {ended} operations, {} watches",
         evidence.faults.len(),
-        evidence.ops.len(),
         evidence.watches.len()
     )))
 }

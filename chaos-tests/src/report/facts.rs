@@ -183,7 +183,7 @@ fn note(faults: &mut Vec<Injected>, at: u64, fault: &Fault) {
                 known.figures = words::figures(figures);
             }
         }
-        FaultStep::Witnessed { figures } => known.witnessed = Some(words::figures(figures)),
+        FaultStep::Witnessed { figures } => known.witnessed = Some(words::effect(figures)),
         FaultStep::Missed { why } => known.missed = Some(why.clone()),
         FaultStep::Healed { .. } => known.healed = Some(at),
     }
@@ -211,6 +211,8 @@ fn lives(id: u64, steps: &[(u64, &MemberStep)], leaders: &[(u64, u64)], end: u64
                 lives.starts += 1;
                 turns.push((*at, Life::Starting));
             }
+            // The heal phase records it again for members that have been running all along.
+            MemberStep::Ready if turns.last().is_some_and(|(_, life)| *life == Life::Leading) => {}
             MemberStep::Ready => turns.push((*at, Life::Serving)),
             MemberStep::Ended { expected, .. } => {
                 lives.unexpected += u64::from(!expected);
@@ -267,5 +269,11 @@ mod tests {
         ];
         assert_eq!((one.stretches.as_slice(), one.terms, one.unexpected), (expected.as_slice(), 2, 0));
         assert_eq!(lives(2, &steps[&2], &terms, 12).stretches.last(), Some(&(7, 12, Life::Serving)));
+    }
+
+    #[test]
+    fn a_leader_that_is_found_ready_again_goes_on_leading() {
+        let steps = [(1, &MemberStep::Ready), (2, &MemberStep::Leader { term: 1 }), (5, &MemberStep::Ready)];
+        assert_eq!(lives(1, &steps, &[(2, 1)], 9).stretches.last(), Some(&(2, 9, Life::Leading)));
     }
 }

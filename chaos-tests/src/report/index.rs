@@ -19,12 +19,11 @@ pub fn index(runs: &[(String, Summary)]) -> String {
         let broken = if broken.is_empty() { String::new() } else { format!("violated: {}", broken.join(", ")) };
         let ends = run.operations;
         rows += &format!(
-            "<tr><td><a href=\"{}\">{}</a></td><td>{} {}</td><td class=\"n\">{}</td>\
+            "<tr><td><a href=\"{}\">{}</a></td><td>{}</td><td class=\"n\">{}</td>\
              <td><span class=\"pill {class}\">{said}</span> {}</td><td class=\"n\">{}</td><td class=\"n\">{}</td><td class=\"n\">{}</td></tr>\n",
             Escaped(address),
             Escaped(&run.scenario),
-            Escaped(&run.target),
-            Escaped(&run.version),
+            Escaped(&run.subject()),
             run.seed,
             Escaped(&broken),
             count(ends.all()),

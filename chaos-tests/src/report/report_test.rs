@@ -110,6 +110,17 @@ fn a_run_that_passed_says_so_everywhere() {
 }
 
 #[test]
+fn a_page_counts_operations_in_one_way_and_calls_no_measurement_held() {
+    let history = generate(&small(1));
+    let mut report = report(&history);
+    assert!(report.html.contains(&format!(" {} operations, ", report.summary.operations.all())));
+    assert!(report.html.find("id=\"timeline\"") < report.html.find("id=\"verdicts\""));
+    assert!(!report.html.contains("lock overlap</td><td class=\"ok\">"));
+    (report.summary.target, report.summary.version) = ("fairlead".to_owned(), "3.7.1 with 1 worker thread".to_owned());
+    assert_eq!(report.summary.subject(), "fairlead (etcd API 3.7.1) with 1 worker thread");
+}
+
+#[test]
 fn every_violation_is_shown_with_the_record_that_shows_it_first() {
     for mutation in MUTATIONS {
         let Some(history) = mutation.apply(&generate(&small(2)), 2) else { continue };

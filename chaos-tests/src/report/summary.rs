@@ -153,6 +153,15 @@ impl Summary {
         }
     }
 
+    /// The target with its version. Fairlead reports the version of etcd's API that it serves, not its own.
+    pub(super) fn subject(&self) -> String {
+        let (number, rest) = self.version.split_at(self.version.find(' ').unwrap_or(self.version.len()));
+        match self.target.starts_with("fairlead") && number.starts_with("3.") {
+            true => format!("{} (etcd API {number}){rest}", self.target),
+            false => format!("{} {}", self.target, self.version),
+        }
+    }
+
     /// The guarantees that were broken, by what happened first.
     #[must_use]
     pub fn broken(&self) -> Vec<&Guarantee> {

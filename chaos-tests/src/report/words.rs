@@ -231,6 +231,25 @@ pub(super) fn figures(figures: &Figures) -> String {
     figures.iter().map(|(name, value)| format!("{} {value}", name.replace('_', " "))).collect::<Vec<_>>().join(", ")
 }
 
+/// What was seen of a fault, as clauses. A figure without one keeps its name.
+pub(super) fn effect(figures: &Figures) -> String {
+    let is_of_links = figures.contains_key("passed_bytes");
+    let clause = |(name, value): (&String, &i64)| match name.as_str() {
+        "held" if is_of_links => format!("traffic had to wait {value} times"),
+        "held" => format!("{value} syncs had to wait"),
+        "passed_bytes" => format!("{value} bytes got through"),
+        "late" => format!("traffic arrived late {value} times"),
+        "down" => format!("{value} of the members went down"),
+        "stopped" => format!("{value} of the members stood still"),
+        "reset" => format!("{value} connections were reset"),
+        "alarms" => format!("{value} alarms were raised"),
+        "compactions" => format!("{value} compactions ran"),
+        "measured_ms" => format!("the mean time was {value} ms"),
+        name => format!("{}: {value}", name.replace('_', " ")),
+    };
+    figures.iter().map(clause).collect::<Vec<_>>().join("; ")
+}
+
 fn tail(figures: &Figures) -> String {
     if figures.is_empty() { String::new() } else { format!(": {}", self::figures(figures)) }
 }
@@ -283,6 +302,12 @@ mod tests {
         assert_eq!(request(&txn), r#"txn: if mod revision of "a" > 7 then put "a" = "\0<1>""#);
         let all = Request::Range(Range { key: "\0".to_owned(), end: Some("\0".to_owned()), ..Range::default() });
         assert_eq!(request(&all), r#"get all keys from "\0""#);
+    }
+
+    #[test]
+    fn the_effect_of_a_fault_is_told_in_words() {
+        let seen = crate::fault::figures([("held", 17), ("passed_bytes", 151), ("other_ms", 3)]);
+        assert_eq!(effect(&seen), "traffic had to wait 17 times; other ms: 3; 151 bytes got through");
     }
 
     #[test]

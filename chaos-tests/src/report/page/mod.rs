@@ -1,7 +1,7 @@
 //! The page: one HTML document, which is well-formed XML too.
 //!
-//! In the order in which a reader asks: what is the verdict, what was broken, what else was looked at, what happened when,
-//! how fast was it, how is it done again. A policy in its head forbids whatever would come from elsewhere.
+//! In the order in which a reader asks: what is the verdict, what was broken, which faults came when, what else was looked
+//! at, how fast was it, how is it done again. A policy in its head forbids whatever would come from elsewhere.
 
 mod charts;
 mod draw;
@@ -49,17 +49,16 @@ pub fn document(title: &str, body: &str) -> String {
 /// The page of a run.
 pub(super) fn page(facts: &Facts<'_>, measured: &Measured, summary: &Summary, table: Option<&Table>) -> String {
     let (_, said) = word(summary.verdict);
-    let title =
-        format!("{said}: {} on {} {}, seed {}", summary.scenario, summary.target, summary.version, summary.seed);
+    let title = format!("{said}: {} on {}, seed {}", summary.scenario, summary.subject(), summary.seed);
     let body = [
         header(summary, External::of(facts.history.header())),
         verdicts::broken(summary),
         verdicts::doubtful(summary),
-        verdicts::all(summary),
+        tables::faults(summary),
         timeline::timeline(facts, summary),
+        verdicts::all(summary),
         charts::charts(facts, measured, summary),
         tables::bands(summary),
-        tables::faults(summary),
         tables::members(facts),
         tables::made_of(facts),
         table.map(Table::html).unwrap_or_default(),
@@ -73,7 +72,7 @@ fn header(summary: &Summary, external: Option<External>) -> String {
     let ends = summary.operations;
     let seen = summary.faults.iter().filter(|it| it.fault.witnessed.is_some()).count();
     let mut facts = vec![
-        ("Target", format!("{} {}", summary.target, summary.version)),
+        ("Target", summary.subject()),
         ("Members", summary.members.to_string()),
         ("Seed", summary.seed.to_string()),
         ("Duration", seconds(summary.duration_ms * 1_000_000)),
@@ -101,11 +100,10 @@ fn header(summary: &Summary, external: Option<External>) -> String {
         .map(|it| format!("<li>{}<code>{}</code></li>", Escaped(it.what), Escaped(&it.command)))
         .collect();
     format!(
-        "<header>\n<p><span class=\"pill {class}\">{said}</span></p>\n<h1>{} on {} {}</h1>\n{}<p class=\"soft\">{}</p>\n\
+        "<header>\n<p><span class=\"pill {class}\">{said}</span></p>\n<h1>{} on {}</h1>\n{}<p class=\"soft\">{}</p>\n\
          <dl class=\"facts\">{}</dl>\n<details{}><summary>Reproduce</summary><ul class=\"commands\">{}</ul></details>\n</header>\n",
         Escaped(&summary.scenario),
-        Escaped(&summary.target),
-        Escaped(&summary.version),
+        Escaped(&summary.subject()),
         cause.unwrap_or_default(),
         Escaped(about),
         facts.concat(),

@@ -1,11 +1,15 @@
 //! What was broken with its counter-example, what could not be judged, and every checker's word.
 
-use crate::check::COVERAGE;
-use crate::check::Verdict;
+use crate::check::{COVERAGE, InvariantId, Verdict};
 use crate::history::external::SCENARIO;
 use crate::report::example::{Part, Shown};
 use crate::report::markup::{Escaped, count, seconds};
 use crate::report::summary::{Guarantee, Summary, Word};
+
+/// It is measured, and can never be violated.
+const LOCK_OVERLAP: InvariantId = InvariantId(35);
+const LOCK_OVERLAP_NOTE: &str = ". An overlap is no violation: a lease can end before its holder learns of it, and I-34 checks that \
+    fencing tokens make that safe.";
 
 /// What was broken, by what happened first; empty where nothing was.
 pub(super) fn broken(summary: &Summary) -> String {
@@ -96,6 +100,7 @@ pub(super) fn all(summary: &Summary) -> String {
 
 fn verdict(guarantee: &Guarantee, is_external: bool) -> String {
     let (class, said) = match guarantee.word {
+        Word::Kept if guarantee.id == LOCK_OVERLAP => ("mute", "– measured"),
         Word::Kept => ("ok", "✓ held"),
         Word::Silent | Word::Excused if is_external => ("mute", "– not checked"),
         Word::Silent => ("mute", "– not exercised"),
@@ -106,7 +111,8 @@ fn verdict(guarantee: &Guarantee, is_external: bool) -> String {
     let seen = match &guarantee.verdict {
         Verdict::Valid { judged, note } => {
             let note = note.as_ref().map(|note| format!("; {note}")).unwrap_or_default();
-            format!("{} checked{note}", count(*judged))
+            let why = if guarantee.id == LOCK_OVERLAP { LOCK_OVERLAP_NOTE } else { "" };
+            format!("{} checked{note}{why}", count(*judged))
         }
         Verdict::Invalid(violation) => violation.explanation.clone(),
         Verdict::Unknown { why } => why.clone(),
