@@ -26,8 +26,8 @@ use crate::filters::answer;
 use crate::metrics::Metrics;
 use crate::request::parameters;
 
-pub(crate) use checks::EtcdMember;
 pub use checks::{Component, Etcd, Fine, Hook, Keys, Stopping};
+pub(crate) use checks::{EtcdAlarms, EtcdMember};
 pub use fairlead_apiserver_base::done::Done;
 pub use log::Log;
 

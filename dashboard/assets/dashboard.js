@@ -14,6 +14,9 @@ const main = $('#main');
 let stream = new AbortController();
 let action = new AbortController();
 let shownPage = '';
+let shownUrl = location.href;
+// Secrets are revealed until the next step, and never by a URL, which the browser's history would keep.
+let isRevealed = false;
 let lostConnection = '';
 // The last event of each region, which may arrive before the layout that has the region.
 const latest = new Map();
@@ -96,8 +99,14 @@ function applyToRegion(event, region = document.getElementById(event.id)) {
   if (follows) box.scrollTop = box.scrollHeight;
 }
 
+// URLs of the same page differ only in its filters or its dialog.
+function pageOf(href) {
+  const url = new URL(href);
+  return [url.pathname, ...['tab', 'ns', 'session', 'key', 'key64'].map((name) => url.searchParams.get(name))].join();
+}
+
 function applyLayout(event) {
-  const page = [location.pathname, ...['tab', 'ns', 'session', 'key'].map((name) => parameters().get(name))].join();
+  const page = pageOf(location.href);
   const isNew = page !== shownPage;
   shownPage = page;
   main.ariaBusy = 'false';
@@ -119,13 +128,15 @@ function applyLayout(event) {
 }
 
 function showConnection() {
-  const stale = [...latest.values()].find((event) => event.do === 'stale');
+  // The vitals have the cause of what the other regions report.
+  const stale = [latest.get('vitals'), ...latest.values()].find((event) => event?.do === 'stale');
   const reason = lostConnection || (stale ? `This page is not current: ${stale.reason}` : '');
   const setText = (node, text) => node.textContent === text || (node.textContent = text);
   setText($('#stale'), reason);
   setText($('#connection'), reason ? 'Stale' : 'Live');
   $('#connection').className = reason ? 'warn' : 'ok';
   main.classList.toggle('lost', Boolean(lostConnection));
+  main.classList.toggle('stale', stale?.id === 'vitals');
 }
 
 let toastTimer;
@@ -164,9 +175,11 @@ async function connect() {
   const own = (stream = new AbortController());
   let reason = 'This page is not current: the dashboard does not respond.';
   let watchdog = setTimeout(() => own.abort(), SILENCE_MAX_MS);
+  const query = parameters();
+  if (isRevealed) query.set('reveal', '1');
   latest.clear();
   try {
-    for await (const event of request(location.pathname + location.search, { signal: own.signal })) {
+    for await (const event of request(`${location.pathname}?${query}`, { signal: own.signal })) {
       if (own.signal.aborted) break;
       clearTimeout(watchdog);
       watchdog = setTimeout(() => own.abort(), SILENCE_MAX_MS);
@@ -192,13 +205,18 @@ async function post(path, body, result, signal) {
   try {
     for await (const event of request(path, { method: 'POST', body, signal })) {
       if (event?.do === 'go') {
-        $('#editor')?.reset();
+        if (result.closest('#editor')) $('#editor').reset();
+        // The object has changed, so an editor without edits starts anew. One with edits merges them later.
+        if ($('#editor') && !hasEdits()) shownPage = '';
         navigate(event.url, true);
         toast(event.message);
       } else if (event) applyToRegion(event, result);
     }
   } catch (error) {
-    if (!signal?.aborted) toast(error.cause ? error.message : 'The connection was lost. The action may have taken effect.');
+    if (signal?.aborted) return;
+    const message = error.cause ? error.message : 'The connection was lost, and the action has stopped. It may have taken effect.';
+    toast(message);
+    if (signal) result.replaceChildren(Object.assign(document.createElement('p'), { className: 'notice bad', textContent: message }));
   }
 }
 
@@ -218,11 +236,31 @@ async function submit(form, submitter) {
 
 const hasEdits = () => $$('#editor textarea').some((text) => text.value !== text.defaultValue);
 
-function load() {
+// Whether the page's text, if it has any, may go.
+function mayLeave(href, reveals) {
+  if (pageOf(href) === pageOf(shownUrl) && (reveals || !isRevealed)) return true;
+  if (hasEdits() && !confirm('Discard your changes?')) return false;
+  $('#editor')?.reset();
+  return true;
+}
+
+function load(reveals) {
   const token = new URLSearchParams(location.hash.slice(1)).get('token');
   if (token) localStorage.token = token;
   if ((parameters().get('context') || context) !== context) return location.reload();
+  // At once, because a page keeps its content while the server is away.
+  if (isRevealed && !reveals) {
+    main.replaceChildren();
+    shownPage = '';
+  }
+  isRevealed = reveals;
+  const url = new URL(location.href);
+  if (url.searchParams.has('reveal')) {
+    url.searchParams.delete('reveal');
+    history.replaceState(null, '', url);
+  }
   showContext();
+  shownUrl = location.href;
   for (const link of $$('#navigation a')) {
     link.ariaCurrent = `${location.pathname}/`.startsWith(`${link.pathname}/`) ? 'page' : null;
   }
@@ -233,11 +271,13 @@ function load() {
 }
 
 function navigate(to, replaces) {
-  if (hasEdits() && !confirm('Discard your changes?')) return;
   const url = new URL(to, location.href);
   if (parameters().has('ns') && !url.searchParams.has('ns')) url.searchParams.set('ns', parameters().get('ns'));
-  history[replaces ? 'replaceState' : 'pushState'](null, '', url);
-  load();
+  const reveals = url.searchParams.has('reveal');
+  if (!mayLeave(url.href, reveals)) return;
+  url.searchParams.delete('reveal');
+  history[replaces || url.href === location.href ? 'replaceState' : 'pushState'](null, '', url);
+  load(reveals);
 }
 
 // Puts a form's fields into the URL, and returns to the first page.
@@ -259,6 +299,9 @@ addEventListener('click', (event) => {
     event.preventDefault();
     if (link.closest('footer')) scrollTo(0, 0);
     navigate(link.href, link.matches('[data-cancel]'));
+  } else if (event.detail > 1 && event.target.closest('form[method=post] button')) {
+    // The second click of a double click would act on what the first has left, such as the next leader.
+    event.preventDefault();
   } else if (event.target.id === 'menu') {
     event.target.ariaExpanded = event.target.ariaExpanded !== 'true';
     $('#navigation a').focus();
@@ -316,7 +359,9 @@ addEventListener('keydown', (event) => {
 
 addEventListener('cancel', () => $('[data-cancel]')?.click(), true);
 addEventListener('beforeunload', (event) => hasEdits() && event.preventDefault());
-addEventListener('popstate', load);
+// The browser has already left the entry, so staying means adding it again.
+addEventListener('popstate', () => (mayLeave(location.href, false) ? load(false) : history.pushState(null, '', shownUrl)));
+addEventListener('pageshow', (event) => event.persisted && !hasEdits() && load(false));
 document.addEventListener('visibilitychange', connect);
 
 // The terminal's input, with xterm's key codes
@@ -377,4 +422,4 @@ const terminalSize = new ResizeObserver(([{ target, contentRect }]) => {
   sendToTerminal({ do: 'resize', columns: Math.floor(contentRect.width / cell.width), rows: Math.floor(contentRect.height / cell.height) });
 });
 
-load();
+load(false);

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use fairlead_store_health::Health;
 use tokio::sync::mpsc;
 
 use crate::lock;
@@ -44,8 +45,10 @@ pub struct Snapshot {
     pub(crate) processes: Vec<Process>,
     /// The two ends of each link, and whether it is cut.
     pub links: Vec<(String, String, bool)>,
-    /// Whether writes can succeed, and that as a sentence.
-    pub verdict: (bool, String),
+    /// Whether writes can succeed, and that as a sentence; `None` before the members were first asked.
+    pub verdict: Option<(Health, String)>,
+    /// The identity in each Lease that a process holds, and that process's name.
+    pub holders: Vec<(String, String)>,
     /// The totals of successful and of failed writes, while the workload runs.
     pub writes: Option<(u64, u64)>,
 }

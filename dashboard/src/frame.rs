@@ -85,6 +85,8 @@ pub(crate) fn document(settings: &Settings) -> Html {
                 }
                 div #stale role="alert" {}
                 div #login role="status" {}
+                div #alert role="alert" {}
+                div #missing role="status" {}
                 main #main tabindex="-1" { noscript { "The dashboard needs JavaScript." } }
                 div #toast role="status" {}
             }

@@ -24,6 +24,7 @@ mod terminal;
 mod ui;
 mod usage;
 mod view;
+mod vitals;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -55,6 +56,7 @@ pub fn fuzz_parsers(text: &str) {
         manifest::yaml(object, false);
     }
     fairlead_explain::secrets::is_embedded_in(text);
+    fairlead_store_health::Health::of(fairlead_store_health::Quorum::Present, Ok(vec![text]), &|_| None).cause();
     table::age_seconds(text);
     table::value_key(text);
     table::current(text);

@@ -62,8 +62,14 @@ pub(crate) struct Usage {
 
 pub(crate) struct Unhealthy {
     pub(crate) health: Health,
-    /// The name of a pod's workload.
-    pub(crate) workload: Option<String>,
+    /// Of a pod.
+    pub(crate) workload: Option<Workload>,
+}
+
+pub(crate) struct Workload {
+    pub(crate) group: String,
+    pub(crate) kind: String,
+    pub(crate) name: String,
 }
 
 pub(crate) struct Change {
@@ -78,6 +84,8 @@ pub(crate) struct Summary {
     pub(crate) count: usize,
     /// By namespace and name.
     pub(crate) unhealthy: BTreeMap<(String, String), Unhealthy>,
+    /// The name of each Job's CronJob, by the Job's namespace and name.
+    pub(crate) cron_jobs: BTreeMap<(String, String), String>,
     /// The newest first.
     pub(crate) changes: Vec<Change>,
     pub(crate) warnings: Vec<Object>,
@@ -93,6 +101,11 @@ pub(crate) struct State {
 }
 
 impl State {
+    /// `None` unless the kind has been listed.
+    pub(crate) fn summary(&self, kind: &str) -> Option<&Summary> {
+        self.kinds[KINDS.iter().position(|each| each.kind == kind)?].as_ref()?.as_ref().ok()
+    }
+
     /// What is only in progress is left to the watches, which see its end at once.
     pub(crate) fn findings(&self) -> impl Iterator<Item = &Finding> {
         let findings = self.survey.iter().flatten().flat_map(|report| &report.findings);
@@ -132,7 +145,7 @@ impl Monitors {
 }
 
 impl Summary {
-    fn record(&mut self, resource: &Resource, event: Event) {
+    pub(crate) fn record(&mut self, resource: &Resource, event: Event) {
         let (object, verb, at) = match event {
             Event::Added(object) => {
                 self.count += 1;
@@ -155,7 +168,11 @@ impl Summary {
         }
         let (key, health) = ((object.namespace().to_owned(), object.name().to_owned()), health::of(&object));
         let pod = (resource.kind == "Pod").then(|| core_v1::Pod::from_ref(&object));
-        let workload = pod.and_then(workload_name);
+        let workload = pod.and_then(workload);
+        match metadata(&object).controller().filter(|owner| exists && owner.kind() == "CronJob") {
+            Some(owner) => self.cron_jobs.insert(key.clone(), owner.name().to_owned()),
+            None => self.cron_jobs.remove(&key),
+        };
         // A workload replaces its failed pods, or fails itself.
         let is_replaced = workload.is_some() && pod.is_some_and(core_v1::Pod::is_finished);
         let problem = health.clone().filter(|health| exists && health.tone <= Tone::Warn && !is_replaced);
@@ -173,10 +190,12 @@ impl Summary {
     }
 }
 
-fn workload_name(pod: &core_v1::Pod) -> Option<String> {
-    let owner = metadata(pod).controller().filter(|owner| owner.kind() != "Node")?.name();
-    let deployment = pod.label("pod-template-hash").and_then(|hash| owner.strip_suffix(hash)?.strip_suffix('-'));
-    Some(deployment.unwrap_or(owner).to_owned())
+fn workload(pod: &core_v1::Pod) -> Option<Workload> {
+    let owner = metadata(pod).controller().filter(|owner| owner.kind() != "Node")?;
+    let deployment = pod.label("pod-template-hash").and_then(|hash| owner.name().strip_suffix(hash)?.strip_suffix('-'));
+    let (kind, name) = deployment.map_or((owner.kind(), owner.name()), |name| ("Deployment", name));
+    let group = owner.api_version().split_once('/').map_or("", |(group, _)| group);
+    Some(Workload { group: group.to_owned(), kind: kind.to_owned(), name: name.to_owned() })
 }
 
 async fn run(session: Session, namespace: String, state: Arc<Mutex<State>>, is_shown: Arc<Notify>) {

@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::problem::{Cause, Result};
+use crate::vitals::Vitals;
 use crate::{Cluster, Settings, Store, lock};
 
 const STALL_MAX: Duration = Duration::from_secs(30);
@@ -65,6 +66,7 @@ pub(crate) struct View {
     /// The hash of each region's last event.
     sent: Mutex<HashMap<&'static str, u64>>,
     hasher: RandomState,
+    pub(crate) vitals: Vitals,
 }
 
 impl View {
@@ -78,8 +80,8 @@ impl View {
     ) -> Body {
         let (events, receiver) = mpsc::channel(1);
         let (path, parameters) = (path.to_owned(), form_urlencoded::parse(query).into_owned().collect());
-        let (stalled, sent, hasher) = Default::default();
-        let view = View { settings, other, path, parameters, events, stalled, sent, hasher };
+        let (stalled, sent, hasher, vitals) = Default::default();
+        let view = View { settings, other, path, parameters, events, stalled, sent, hasher, vitals };
         let task = fairlead_task::spawn(async move {
             view.stalled.run_until_cancelled(produce(&view)).await;
         });
@@ -97,6 +99,11 @@ impl View {
     /// Whether the page reads the Kubernetes API.
     pub(crate) fn needs_cluster(&self) -> bool {
         self.settings.cluster.is_some() && !matches!(self.path.as_str(), "/store" | "/keys" | "/demo")
+    }
+
+    /// Whether this is the page of the store's members.
+    pub(crate) fn shows_store(&self) -> bool {
+        self.path == "/store" || (self.path == "/" && self.settings.cluster.is_none())
     }
 
     pub(crate) fn store(&self) -> Result<&Store> {

@@ -181,6 +181,29 @@ impl Check for EtcdMember {
     }
 }
 
+/// Whether a member's status is free of errors, such as an alarm. `fairlead why` and the dashboard parse its failure.
+#[derive(Debug)]
+pub(crate) struct EtcdAlarms {
+    pub(crate) client: Client,
+    pub(crate) timeout: Duration,
+}
+
+#[async_trait]
+impl Check for EtcdAlarms {
+    fn name(&self) -> &str {
+        "etcd-alarms"
+    }
+
+    async fn check(&self) -> Result<(), String> {
+        match tokio::time::timeout(self.timeout, self.client.status()).await {
+            Ok(Ok(status)) if status.errors.is_empty() => Ok(()),
+            Ok(Ok(status)) => Err(format!("the store reports:\n{}", status.errors.join("\n"))),
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_) => Err("timed out waiting for the status of a member of the store".into()),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

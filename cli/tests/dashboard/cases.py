@@ -780,7 +780,7 @@ class StoreAlone(Case):
         with self.assertRaisesRegex(AssertionError, "space exceeded"):
             run("etcdctl", "--endpoints", demo.printed(r"ETCDCTL_ENDPOINTS=(\S+)\n"), "put", "a", input="x" * 200000)
         self.page.enter(demo, "/store")
-        self.page.find("#store .notice", "Alarm", "NOSPACE")
+        self.page.find("#store .notice", "refuses writes", "NOSPACE")
 
     def test_dev_shows_its_store_through_tls(self):
         self.page.enter(self.enterContext(Process("dev", "--runtime=fake", "--nodes=0")), "/store")

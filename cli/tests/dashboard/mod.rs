@@ -1,4 +1,4 @@
-//! The dashboard in headless Chromium. The cases are in `cases.py`, a class for each test here.
+//! The dashboard in headless Chromium. The cases are in `cases.py` and `truthful.py`, a class for each test here.
 
 use std::process::Command;
 
@@ -15,10 +15,10 @@ const CONTEXTS_SAMPLE: [&str; 5] = [
 ];
 
 fn run(class: &str) {
-    run_cases(&[class]);
+    run_cases("cases.py", &[class]);
 }
 
-fn run_cases(names: &[&str]) {
+fn run_cases(file: &str, names: &[&str]) {
     let succeeds =
         |program: &str, args: &[&str]| Command::new(program).args(args).output().is_ok_and(|out| out.status.success());
     if !succeeds(PYTHON, &["-c", "import selenium"]) || !succeeds("chromedriver", &["--version"]) {
@@ -26,7 +26,7 @@ fn run_cases(names: &[&str]) {
     }
     let mut command = Command::new(PYTHON);
     command
-        .args(["-B", "tests/dashboard/cases.py", "-v"])
+        .args(["-B", &format!("tests/dashboard/{file}"), "-v"])
         .args(names)
         .env("FAIRLEAD_BIN", env!("CARGO_BIN_EXE_fairlead"));
     let output = command.output().expect("Python runs");
@@ -44,7 +44,8 @@ fn pages_and_actions_work_for_an_administrator_and_a_user_of_one_namespace() {
 
 #[test]
 fn two_contexts_stay_apart_and_logins_edits_and_summaries_work() {
-    run_cases(if std::env::var_os("FAIRLEAD_QUICK").is_some() { &CONTEXTS_SAMPLE } else { &["Contexts"] });
+    let is_quick = std::env::var_os("FAIRLEAD_QUICK").is_some();
+    run_cases("cases.py", if is_quick { &CONTEXTS_SAMPLE } else { &["Contexts"] });
 }
 
 #[test]
@@ -60,4 +61,19 @@ fn a_store_alone_works_on_etcd_and_requests_are_checked() {
 #[test]
 fn a_federations_hub_shows_what_runs_where() {
     run("Federation");
+}
+
+#[test]
+fn keys_and_values_are_shown_as_they_are_stored() {
+    run_cases("truthful.py", &["Values"]);
+}
+
+#[test]
+fn no_page_hides_a_store_that_fails() {
+    run_cases("truthful.py", &["StoreHealth", "Members"]);
+}
+
+#[test]
+fn typed_text_and_actions_outlast_faults() {
+    run_cases("truthful.py", &["Objects"]);
 }

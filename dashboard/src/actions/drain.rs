@@ -38,14 +38,17 @@ fn obstacle(view: &View, pod: &Pod) -> Option<String> {
     Some(format!("{}/{} {reason}", pod.namespace(), pod.name()))
 }
 
-/// Tries each pod once, and returns why some must wait. As in kubectl, only a 429 or a terminating namespace is worth waiting for.
+/// Tries each pod once, and returns why some must wait. As in kubectl, a 429 or a terminating namespace is worth waiting for, and
+/// so is an apiserver that is away: an eviction names its pod's UID, so it can be sent again.
 async fn evict(api: &Api<Pod>, pods: &[Pod]) -> Result<Vec<Html>> {
     let (mut waiting, mut failures, mut cause) = (Vec::new(), Vec::new(), None);
     for pod in pods {
         let mut eviction = Eviction::named(pod.namespace(), pod.name());
         eviction.delete_options_mut().preconditions_mut().set_uid(pod.uid());
         let Err(error) = api.within(pod.namespace()).submit(pod.name(), "eviction", &eviction).await else { continue };
-        if error.status().is_some_and(|status| status.code == 429) || error.is_namespace_terminating() {
+        if error.status().is_none_or(|status| matches!(status.code, 429 | 502..=504))
+            || error.is_namespace_terminating()
+        {
             waiting.push(ui::notice(Tone::Warn, pod.name(), &rest::chain(&error)));
         } else if !error.is_not_found() && !error.is_conflict() {
             let problem = Problem::from(error);
@@ -59,11 +62,28 @@ async fn evict(api: &Api<Pod>, pods: &[Pod]) -> Result<Vec<Html>> {
     })
 }
 
+/// Waits for an apiserver that is away, for as long as the dialog is open.
+async fn list(view: &View, api: &Api<Pod>, options: &ListOptions) -> Result<Vec<Pod>> {
+    loop {
+        match api.list(options).await.map_err(Problem::from) {
+            Ok(pods) => return Ok(pods),
+            Err(problem) if problem.cause == Cause::Unavailable => {
+                let text = format!("The drain goes on once the apiserver responds: {}", problem.message);
+                view.set("result", Ok(ui::notice(Tone::Warn, "Waiting", &text))).await;
+                tokio::time::sleep(REFRESH).await;
+            }
+            Err(Problem { cause, message }) => {
+                return Err(cause.with(format!("The drain has stopped, and the node stays cordoned: {message}")));
+            }
+        }
+    }
+}
+
 pub(super) async fn run(view: &View, nodes: &rest::Api, node: &Object) -> Result<()> {
     let api = Api::<Pod>::new(nodes.client());
     let options = ListOptions { selection: pods_of(node).unwrap_or_default(), ..ListOptions::default() };
     nodes.patch(node.name(), &super::cordon(node.uid(), true)).await?;
-    let mut pods = api.list(&options).await?;
+    let mut pods = list(view, &api, &options).await?;
     pods.retain(|pod| !pod.is_mirror() && pod.controller().is_none_or(|owner| owner.kind() != "DaemonSet"));
     let obstacles: Vec<_> = pods.iter().filter_map(|pod| obstacle(view, pod)).collect();
     if !obstacles.is_empty() {
@@ -78,7 +98,7 @@ pub(super) async fn run(view: &View, nodes: &rest::Api, node: &Object) -> Result
         let waiting = evict(&api, &pods).await?;
         view.set("result", Ok(html! { (progress) @for notice in waiting { (notice) } })).await;
         tokio::time::sleep(REFRESH).await;
-        pods = api.list(&options).await?;
+        pods = list(view, &api, &options).await?;
         pods.retain(|pod| uids.contains(pod.uid()));
     }
     Ok(())

@@ -109,13 +109,13 @@ pub(super) fn editor(text: &str, fields: Html) -> Html {
 }
 
 /// The button that applies the text which has just been previewed.
-pub(super) async fn confirmation(view: &View, label: &str) -> Result<Html> {
+pub(super) async fn confirmation(view: &View, label: &str, verdict: &str) -> Result<Html> {
     let destination = crate::pages::context::destination(view.cluster()?, "").await;
     Ok(html! {
         input type="hidden" name="previewed" value=(manifest::fingerprint(view.get("text")));
         (destination)
         div.tools.above {
-            span.soft { "The dry run passed. Nothing is saved yet." } button.primary name="do" value="apply" { (label) }
+            span.soft { (verdict) " Nothing is saved yet." } button.primary name="do" value="apply" { (label) }
         }
     })
 }
@@ -207,7 +207,7 @@ async fn attempt(view: &View, target: &Target, mut base: Value, edited: &Value) 
         view.send(&Event::Go { url: "?tab=yaml", message: &message }).await;
         return Ok(());
     }
-    let (before, confirmation) = (editable(&current, true), confirmation(view, "Save").await?);
+    let (before, confirmation) = (editable(&current, true), confirmation(view, "Save", "The dry run passed.").await?);
     let preview = html! {
         input type="hidden" name="consent" value=(consent);
         (confirmation)

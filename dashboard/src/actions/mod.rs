@@ -34,6 +34,7 @@ fn offered(object: &Object) -> Vec<(&'static str, &'static str)> {
     let (scale, restart, rollback, drain) =
         (("scale", "Scale"), ("restart", "Restart"), ("rollback", "Roll back"), ("drain", "Drain"));
     let mut actions = match kind(object) {
+        _ if is_paused(object) => vec![scale, ("resume", "Resume")],
         ("apps", "Deployment" | "StatefulSet") => vec![scale, restart, rollback],
         ("apps", "DaemonSet") => vec![restart, rollback],
         ("apps", "ReplicaSet") | ("", "ReplicationController") => vec![scale],
@@ -45,12 +46,13 @@ fn offered(object: &Object) -> Vec<(&'static str, &'static str)> {
     actions
 }
 
+fn is_paused(object: &Object) -> bool {
+    kind(object) == ("apps", "Deployment") && Deployment::from_ref(object).spec().paused()
+}
+
 fn label(object: &Object, action: &str) -> Result<&'static str> {
-    if matches!(action, "restart" | "rollback")
-        && kind(object) == ("apps", "Deployment")
-        && Deployment::from_ref(object).spec().paused()
-    {
-        return Err(Cause::Invalid.with("The Deployment is paused; resume it first."));
+    if matches!(action, "restart" | "rollback") && is_paused(object) {
+        return Err(Cause::Invalid.with("The Deployment is paused. Close this dialog, and choose Resume first."));
     }
     let found = offered(object).into_iter().find(|(name, _)| *name == action);
     found
@@ -67,15 +69,19 @@ pub(crate) fn buttons(view: &View, object: &Object) -> Html {
     }
 }
 
-/// The dialog of the parameter `action`, if that is set.
-pub(crate) async fn dialog(view: &View, target: &Target) -> Html {
-    let Some(action) = view.find("action") else { return html! {} };
-    let (question, back) = (question(view, target, action).await, view.with(&[("action", "")]));
+/// The dialog of the parameter `action`, if that is set. It fails while the apiserver is away, so that the page tries again.
+pub(crate) async fn dialog(view: &View, target: &Target) -> Result<Html> {
+    let Some(action) = view.find("action") else { return Ok(html! {}) };
+    let question = match question(view, target, action).await {
+        Err(problem) if problem.cause == Cause::Unavailable => return Err(problem),
+        question => question,
+    };
+    let back = view.with(&[("action", "")]);
     let destination = match view.cluster() {
         Ok(cluster) => crate::pages::context::destination(cluster, &target.namespace).await,
         Err(_) => html! {},
     };
-    html! {
+    Ok(html! {
         dialog data-keep data-key=(action) aria-label=(action) { form method="post" {
             @match &question {
                 Ok((label, body)) => { h2 { (label) " " (target.resource.kind) " " (target.name) } (destination) (body) },
@@ -90,7 +96,7 @@ pub(crate) async fn dialog(view: &View, target: &Target) -> Html {
             }
             input type="hidden" name="tab" value=(view.get("tab"));
         } }
-    }
+    })
 }
 
 async fn question(view: &View, target: &Target, action: &str) -> Result<(&'static str, Html)> {
@@ -103,11 +109,14 @@ async fn question(view: &View, target: &Target, action: &str) -> Result<(&'stati
             let scale = Scale::from_object(
                 cluster.api(&target.resource, &target.namespace).subresource("scale").get(&target.name).await?,
             );
-            html! { label { "Replicas" input type="number" name="replicas" min="0" required value=(scale.spec().replicas()); } }
+            html! { label { "Replicas" input type="number" name="replicas" min="0" max=(i32::MAX) required value=(scale.spec().replicas()); } }
         }
         "rollback" => rollback::choices(cluster, &object).await?,
         "drain" => drain::options(),
         "restart" => html! { p { "Its pods are replaced, as its update strategy allows." } },
+        "resume" => {
+            html! { p { "Changes to its pod template are rolled out again, those made during the pause included." } }
+        }
         "cordon" => html! { p { "No new pods are scheduled on it. Its pods keep running." } },
         "uncordon" => html! { p { "New pods can be scheduled on it again." } },
         _ => html! { p { "Everything that it owns or contains is deleted too. This cannot be undone." } },
@@ -117,7 +126,10 @@ async fn question(view: &View, target: &Target, action: &str) -> Result<(&'stati
 
 /// Handles a POST. A problem is shown in the form's region `result`.
 pub(crate) async fn run(view: &View) {
-    if let Err(problem) = dispatch(view).await {
+    if let Err(mut problem) = dispatch(view).await {
+        if problem.cause == Cause::Unavailable && view.needs_cluster() {
+            problem.message = format!("{}. Nothing further is sent, and you can try again.", problem.message);
+        }
         view.set("result", Ok(html! { (problem) })).await;
     }
 }
@@ -191,10 +203,9 @@ async fn change(view: &View, target: &Target, action: &str) -> Result<&'static s
     }
     let (patch, verb) = match action {
         "scale" => {
-            let replicas: u32 = view
-                .get("replicas")
-                .parse()
-                .map_err(|_| Cause::Invalid.with("Replicas must be a whole number from 0."))?;
+            let replicas = view.get("replicas").parse::<i32>().ok().filter(|replicas| *replicas >= 0);
+            let invalid = || Cause::Invalid.with(format!("Replicas must be a whole number from 0 to {}.", i32::MAX));
+            let replicas = replicas.ok_or_else(invalid)?;
             let mut scale = Scale::default();
             scale.spec_mut().set_replicas(1);
             api.subresource("scale")
@@ -217,6 +228,11 @@ async fn change(view: &View, target: &Target, action: &str) -> Result<&'static s
             let template = workload.spec_mut().template_mut().metadata_mut();
             template.annotations_mut().insert("kubectl.kubernetes.io/restartedAt", now().format(Precision::Seconds));
             (patch(workload.into_object(), uid), "Restarting")
+        }
+        "resume" => {
+            let mut deployment = Deployment::default();
+            deployment.spec_mut().set_paused(true);
+            (patch(with_spec_value(deployment.into_object(), false.into()), uid), "Resumed")
         }
         "rollback" => (rollback::patch(cluster, &object, view.get("revision")).await?, "Rolling back"),
         "cordon" => (cordon(uid, true), "Cordoned"),

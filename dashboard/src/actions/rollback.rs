@@ -12,7 +12,7 @@ use maud::{Html, html};
 
 use crate::cluster::pods_of;
 use crate::problem::{Cause, Result};
-use crate::{Cluster, ui};
+use crate::{Cluster, manifest, ui};
 
 const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
 /// Annotations that belong to the Deployment or the ReplicaSet itself, not to a revision.
@@ -60,13 +60,27 @@ async fn earlier(cluster: &Cluster, workload: &Object) -> Result<Vec<Revision>> 
     Ok(revisions.into_iter().rev().skip(1).collect())
 }
 
+/// A template as YAML, with Secrets masked.
+fn yaml(template: &PodTemplateSpec) -> Result<String> {
+    let mut holder = Deployment::default();
+    holder.spec_mut().set_template(template.clone());
+    let mut template = manifest::json(&holder.into_object())?["spec"]["template"].take();
+    // A ControllerRevision holds a patch.
+    template.as_object_mut().map(|fields| fields.remove("$patch"));
+    Ok(manifest::yaml(template, false))
+}
+
 pub(super) async fn choices(cluster: &Cluster, workload: &Object) -> Result<Html> {
     let revisions = earlier(cluster, workload).await?;
     if revisions.is_empty() {
         return Err(Cause::NotFound.with("There is no earlier revision."));
     }
+    let current = crate::cluster::workload(workload).map(|(_, template)| yaml(template)).transpose()?;
+    let diff =
+        |revision: &Revision| Ok(manifest::diff(current.as_deref().unwrap_or_default(), &yaml(&revision.template)?));
+    let diffs: Vec<Html> = revisions.iter().map(diff).collect::<Result<_>>()?;
     Ok(html! {
-        @for (index, revision) in revisions.iter().enumerate() {
+        @for (index, (revision, diff)) in revisions.iter().zip(diffs).enumerate() {
             label {
                 input type="radio" name="revision" value=(revision.number) checked[index == 0];
                 b { "Revision " (revision.number) }
@@ -76,6 +90,7 @@ pub(super) async fn choices(cluster: &Cluster, workload: &Object) -> Result<Html
                     @if let Some(cause) = revision.metadata.annotations().get(CHANGE_CAUSE) { br; (ui::clip(cause, 200)) }
                 }
             }
+            details.card open[index == 0] { summary { "What rolling back to it changes" } (diff) }
         }
     })
 }

@@ -8,7 +8,7 @@ use crate::demo::{Moment, Process, State};
 use crate::problem::{Cause, Result};
 use crate::ui::{self, Tone};
 use crate::view::View;
-use crate::{Snapshot, Tier, chart, lock};
+use crate::{Snapshot, Tier, chart, lock, vitals};
 
 const REFRESH: Duration = Duration::from_millis(400);
 const WIDTH: f64 = 860.0;
@@ -60,7 +60,6 @@ fn condition(process: &Process) -> (Tone, &'static str) {
 }
 
 fn render(state: &State) -> Html {
-    let (can_write, verdict) = &state.current.verdict;
     let processes = html! {
         ul.feed.processes { @for process in &state.current.processes {
             @let (name, (tone, word)) = (&process.name, condition(process));
@@ -84,7 +83,11 @@ fn render(state: &State) -> Html {
         }
     };
     html! {
-        (ui::notice(if *can_write { Tone::Ok } else { Tone::Bad }, if *can_write { "Quorum" } else { "No quorum" }, verdict))
+        @match &state.current.verdict {
+            Some((health, verdict)) if health.is_failing() => (vitals::alert(health, verdict, true)),
+            Some((health, verdict)) => (ui::notice(Tone::Ok, health.title(), verdict)),
+            None => {},
+        }
         div.columns.aside {
             div { (ui::card("", topology(&state.current))) (ui::card("Leaders and writes", timeline(state))) }
             (ui::card("Processes", processes))

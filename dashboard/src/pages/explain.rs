@@ -6,7 +6,6 @@ use fairlead_explain::why::{Finding, Fix, Report, Verdict};
 use fairlead_inspect::{Target, history};
 use maud::{Html, html};
 
-use crate::Cluster;
 use crate::contexts::Contexts;
 use crate::health::Health;
 use crate::problem::Result;
@@ -57,8 +56,10 @@ fn finding(Finding { object, report, .. }: &Finding) -> Html {
     }
 }
 
-pub(super) async fn why(cluster: &Cluster, target: &Target) -> Result<Html> {
+pub(super) async fn why(view: &View, target: &Target) -> Result<Html> {
+    let cluster = view.cluster()?;
     let report = fairlead_inspect::why::object(&cluster.session, target).await?;
+    let report = fairlead_inspect::store::qualify(report, &crate::vitals::known_store_health(view).await);
     let chain = report.chain.iter().rev().fold(html! {}, |below, step| html! { li { div { (step) } ul { (below) } } });
     Ok(html! {
         (ui::notice(health(&report).tone, report.heading(), &report.summary))

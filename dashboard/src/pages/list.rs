@@ -111,7 +111,9 @@ fn render(view: &View, source: &Source<'_>, table: &Table, sort: &str, skip: Opt
     let is_filtered = view.has("q") || view.has("labels") || view.has("fields");
     html! {
         @if !is_whole { (ui::notice(Tone::Warn, "Still reading", &format!("This covers only the first {CHUNK_ROWS} {}.", ui::plural(resource)))) }
-        @if is_whole && rows.is_empty() {
+        @if is_whole && rows.is_empty() && (skip > 0 || has_next) {
+            (ui::empty("This page of the list is empty now."))
+        } @else if is_whole && rows.is_empty() {
             (ui::empty(&format!("No {} {}.", ui::plural(resource), if is_filtered { "match" } else { "here" })))
         } @else {
             div.wide { table.list {

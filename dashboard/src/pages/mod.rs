@@ -39,7 +39,8 @@ pub(crate) async fn show(view: &View) {
             tokio::time::sleep(REFRESH).await;
         }
     };
-    tokio::join!(context::follow(view), page, view.live("scope", Duration::from_secs(10), || scope(view)));
+    let scope = view.live("scope", Duration::from_secs(10), || scope(view));
+    tokio::join!(context::follow(view), Box::pin(crate::vitals::follow(view)), page, scope);
 }
 
 async fn route(view: &View) -> Result<()> {

@@ -43,7 +43,7 @@ fn tabs(view: &View, target: &Target) -> Vec<&'static str> {
 pub(super) async fn show(view: &View, target: &Target) -> Result<()> {
     let (tab, path) = (view.find("tab").unwrap_or("summary"), &view.path);
     let selected = if tab == "edit" { "yaml" } else { tab };
-    let dialog = actions::dialog(view, target).await;
+    let dialog = actions::dialog(view, target).await?;
     let top = html! {
         header.heading {
             p.soft {
@@ -116,9 +116,9 @@ async fn show_tab(page: &Page<'_>, tab: &str) -> Result<()> {
         "yaml" => view.live("content", REFRESH, || yaml(view, target)),
         // For a namespace it lists all that is in it.
         "why" if target.resource.kind == "Namespace" => {
-            view.live("content", REFRESH * 5, || explain::why(cluster, target))
+            view.live("content", REFRESH * 5, || explain::why(view, target))
         }
-        "why" => view.live("content", REFRESH, || explain::why(cluster, target)),
+        "why" => view.live("content", REFRESH, || explain::why(view, target)),
         "history" => view.live("content", REFRESH, || explain::history(view, target)),
         "trace" => view.live("content", REFRESH, || explain::trace(view, target)),
         _ => return Err(Cause::NotFound.with("There is no such tab.")),

@@ -56,6 +56,8 @@ pub(super) async fn show(view: &View) -> Result<()> {
 async fn leases(view: &View, namespace: &str, selection: Selection) -> Result<Html> {
     let leases = resource::<Lease>();
     let list = view.cluster()?.first(&leases, namespace, selection, LEASES_SHOWN_MAX).await?;
+    let names = view.settings.demo.iter().flat_map(|demo| lock(&demo.state).current.holders.clone());
+    let names: BTreeMap<String, String> = names.collect();
     let rows = html! {
         @for lease in list.items.iter().map(Lease::from_ref) {
             @let (spec, holder) = (lease.spec(), lease.spec().holder_identity().unwrap_or_default());
@@ -66,7 +68,12 @@ async fn leases(view: &View, namespace: &str, selection: Selection) -> Result<Ht
                 td {
                     @if holder.is_empty() { (ui::pill(Tone::Soft, "Free")) } @else if has_expired { (ui::pill(Tone::Bad, "Expired")) } @else { (ui::pill(Tone::Ok, "Held")) }
                 }
-                td.text { (ui::clip(holder, 200)) }
+                td.text {
+                    @match names.get(holder) {
+                        Some(name) => { b { (name) } " " small.soft { (ui::clip(holder, 200)) } },
+                        None => (ui::clip(holder, 200)),
+                    }
+                }
                 td { (ui::ago(spec.renew_time())) }
                 td { (spec.lease_transitions().unwrap_or(0)) }
             }

@@ -9,7 +9,7 @@ use maud::{Html, html};
 
 use crate::cluster::{APISERVER, READ_TIMEOUT, page};
 use crate::problem::{Cause, Result, within};
-use crate::view::View;
+use crate::view::{REFRESH, View, long_rest};
 use crate::{Cluster, ui};
 
 const MATCHES_PER_KIND_MAX: usize = 10;
@@ -17,6 +17,16 @@ const KINDS_AT_ONCE: usize = 6;
 const CHUNK_OBJECTS: u32 = 500;
 
 pub(super) async fn show(view: &View) -> Result<()> {
+    let mut is_first = true;
+    loop {
+        let started = tokio::time::Instant::now();
+        search(view, std::mem::take(&mut is_first)).await?;
+        tokio::time::sleep(long_rest(started, REFRESH)).await;
+    }
+}
+
+/// Only the first search shows its progress, so that later ones take no results away while they run.
+async fn search(view: &View, is_first: bool) -> Result<()> {
     let (cluster, text) = (view.cluster()?, view.get("q").trim().to_lowercase());
     let kinds = within(READ_TIMEOUT, APISERVER, cluster.session.rediscover()).await?;
     let kinds: Vec<&KindInfo> =
@@ -42,7 +52,9 @@ pub(super) async fn show(view: &View) -> Result<()> {
                 Err(problem) => found.push(html! { li { p { (problem.message) } } }),
             }
         }
-        view.set("found", Ok(html! { ul.feed { @for item in &found { (item) } } footer { "Searching…" } })).await;
+        if is_first {
+            view.set("found", Ok(html! { ul.feed { @for item in &found { (item) } } footer { "Searching…" } })).await;
+        }
     }
     let result = html! {
         ul.feed { @for item in &found { (item) } }

@@ -1,49 +1,29 @@
 //! The store's members, their alarms, and charts of writes and syncs.
 
-use std::collections::BTreeSet;
-
-use fairlead_client::etcd::pb::StatusResponse;
+use fairlead_store_health::{Health, Quorum};
 use maud::{Html, html};
 
 use crate::problem::{Cause, Result};
-use crate::store::{Member, Metrics, Role, Sample};
+use crate::store::observer::{count, statuses};
+use crate::store::{Member, Metrics, Observation, Role, STATUS_INTERVAL, Sample};
 use crate::ui::{self, Tone};
-use crate::view::{REFRESH, View};
-use crate::{Store, chart};
+use crate::view::View;
+use crate::{chart, vitals};
 
 pub(super) async fn show(view: &View) -> Result<()> {
     let heading = ui::heading("Store", "Read from each member directly, with or without a quorum", html! {});
     view.layout(html! { (heading) (ui::region("store")) }).await;
     let members = || async {
         let store = view.store()?;
-        let (members, voters) = store.members().await;
-        let quorum = quorum(store, &members, voters).await;
-        Ok(render(&members, &quorum, &store.sample(&members)))
+        loop {
+            if let Some(seen) = view.vitals.store.observation(store) {
+                return Ok(render(&seen, &store.sample(&seen.members)));
+            }
+            tokio::time::sleep(STATUS_INTERVAL / 10).await;
+        }
     };
-    view.live("store", REFRESH, members).await;
+    view.live("store", STATUS_INTERVAL / 2, members).await;
     Ok(())
-}
-
-fn statuses(members: &[Member]) -> impl Iterator<Item = &StatusResponse> {
-    members.iter().filter_map(|member| member.status.as_ref().ok())
-}
-
-async fn quorum(store: &Store, members: &[Member], voters: usize) -> Result<()> {
-    let followers = |member: &Member| {
-        statuses(members).filter(|status| !status.is_learner && Some(status.leader) == member.id).count()
-    };
-    let may_have_leader =
-        |member: &Member| member.responds() && member.state().is_none_or(|state| state.role != Role::Leaderless);
-    if voters > 0 && members.iter().any(|member| followers(member) > voters / 2) {
-        Ok(())
-    } else if members.iter().any(may_have_leader) {
-        store
-            .check_quorum()
-            .await
-            .map_err(|problem| problem.cause.with(format!("a linearizable read fails: {}", problem.message)))
-    } else {
-        Err(Cause::Unavailable.with("none has a leader"))
-    }
 }
 
 /// The leader of the newest term. Metrics have no term, and tell only whether their own member leads.
@@ -54,18 +34,17 @@ fn leader(members: &[Member]) -> Option<&Member> {
     }
 }
 
-fn notices(members: &[Member], responding: usize, quorum: &Result<()>) -> Html {
-    let count = format!("{responding} of {} known members respond", members.len());
+fn notices(Observation { members, quorum }: &Observation, health: &Health) -> Html {
     let refusal =
         members.iter().filter(|member| member.state().is_some()).find_map(|member| member.status.as_ref().err());
     html! {
+        (vitals::alert(health, &health.cause(), false))
         @match quorum {
-            Ok(()) if responding == members.len() => {},
-            Ok(()) => (ui::notice(Tone::Warn, "The store has a quorum", &format!("{count}. The rest are down, or cannot be reached from here."))),
-            Err(problem) => {
-                @let (tone, title) = if problem.cause == Cause::Unavailable { (Tone::Bad, "No quorum is visible") } else { (Tone::Warn, "Quorum not checked") };
-                (ui::notice(tone, title, &format!("{count}, and {}.", problem.message)))
+            Quorum::Present if !members.iter().all(Member::responds) => {
+                (ui::notice(Tone::Warn, "The store has a quorum", &format!("{}. The rest are down, or cannot be reached from here.", count(members))))
             },
+            Quorum::Unknown(reason) => (ui::notice(Tone::Warn, "Quorum not checked", &format!("{reason}."))),
+            _ => {},
         }
         @if let Some(problem) = refusal {
             @let hint = if problem.cause == Cause::Unavailable { " A login with --user needs a quorum." } else { "" };
@@ -74,11 +53,13 @@ fn notices(members: &[Member], responding: usize, quorum: &Result<()>) -> Html {
     }
 }
 
-fn render(members: &[Member], quorum: &Result<()>, samples: &[Sample]) -> Html {
+fn render(seen: &Observation, samples: &[Sample]) -> Html {
+    let (members, health) = (&seen.members[..], seen.health());
     let responding = members.iter().filter(|member| member.responds()).count();
-    let leader = match quorum {
-        Err(problem) if problem.cause == Cause::Unavailable => "none",
-        _ => leader(members).map_or("not known", |leader| &leader.name),
+    let current = leader(members);
+    let leader = match seen.quorum {
+        Quorum::Lost(_) => "none",
+        _ => current.map_or("not known", |leader| &leader.name),
     };
     let states = || members.iter().filter_map(Member::state);
     let metrics = || members.iter().filter_map(|member| member.metrics.as_ref().ok());
@@ -87,14 +68,17 @@ fn render(members: &[Member], quorum: &Result<()>, samples: &[Sample]) -> Html {
     let sum = |value: fn(&Metrics) -> f64| figure(metrics().map(value).reduce(|a, b| a + b));
     let term = figure(statuses(members).map(|status| status.raft_term as f64).reduce(f64::max));
     let newest = figure(states().map(|state| state.revision as f64).reduce(f64::max));
-    let alarms: BTreeSet<_> =
-        statuses(members).flat_map(|status| &status.errors).filter(|error| error.contains("alarm")).collect();
+    let (writes, tone) = match health {
+        Health::Writable => ("Accepted", Tone::Ok),
+        Health::Unchecked(_) => ("Not checked", Tone::Soft),
+        Health::Refusing(_) => ("Refused", Tone::Bad),
+        Health::NoQuorum(_) => ("Failing", Tone::Bad),
+    };
     let committed = states().map(|state| state.committed).max().unwrap_or(0);
-    let rows = html! { @for member in members { (row(member, committed, samples.first())) } };
+    let rows = html! { @for member in members { (row(member, current, committed, samples.first())) } };
     let columns = ["Member", "Role", "Term", "Applied", "Lag", "Mean sync", "Size and quota", "Watchers", "Version"];
     html! {
-        (notices(members, responding, quorum))
-        @for alarm in &alarms { (ui::notice(Tone::Bad, "Alarm", alarm)) }
+        (notices(seen, &health))
         div.tiles {
             div {
                 (ui::tile("Leader", leader, Tone::Soft, &format!("term {term} · changes: {}", most(|each| each.leader_changes))))
@@ -107,7 +91,7 @@ fn render(members: &[Member], quorum: &Result<()>, samples: &[Sample]) -> Html {
                 (ui::tile("Watchers", &sum(|each| each.watchers), Tone::Soft, &format!("{} catching up", sum(|each| each.slow_watchers))))
             }
             div {
-                (ui::tile("Alarms", &figure(statuses(members).next().map(|_| alarms.len() as f64)), Tone::Soft, "for space or corruption"))
+                (ui::tile("Writes", writes, tone, "by the quorum and the alarms"))
             }
         }
         (ui::card("Members", ui::table(&columns, rows, "No members.")))
@@ -115,7 +99,7 @@ fn render(members: &[Member], quorum: &Result<()>, samples: &[Sample]) -> Html {
     }
 }
 
-fn row(member: &Member, committed: u64, first: Option<&Sample>) -> Html {
+fn row(member: &Member, leader: Option<&Member>, committed: u64, first: Option<&Sample>) -> Html {
     html! {
         tr {
             td title=[member.id.map(|id| format!("ID {id:x}"))] {
@@ -128,7 +112,8 @@ fn row(member: &Member, committed: u64, first: Option<&Sample>) -> Html {
                 },
                 Some(state) => {
                     @let (size, lag, status) = (state.size, committed.saturating_sub(state.applied), member.status.as_ref());
-                    td { (role(state.role)) }
+                    @let is_deposed = state.role == Role::Leader && leader.is_some_and(|leader| leader.id != member.id);
+                    td { @if is_deposed { (ui::pill(Tone::Warn, "Former leader")) } @else { (role(state.role)) } }
                     td { @if let Ok(status) = status { (status.raft_term) } @else { "–" } }
                     td { (state.applied) } td { (lag) span.soft { " entries" } }
                     @match &member.metrics {

@@ -3,14 +3,15 @@
 //! A status may need a login, which needs a quorum, or the role `root`. `/metrics` needs neither, and stands in for it.
 
 pub(crate) mod metrics;
+pub(crate) mod observer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use fairlead_client::etcd::{Client, kv, pb};
-use futures::future::join_all;
 pub(crate) use metrics::Metrics;
+pub(crate) use observer::{Observation, Observer, STATUS_INTERVAL};
 use rustls::ClientConfig;
 
 use crate::lock;
@@ -19,7 +20,7 @@ use crate::problem::{Cause, Result, within};
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 const SAMPLES_KEPT: Duration = Duration::from_secs(295);
 /// More tabs do not take more samples.
-const SAMPLE_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL_MIN: Duration = Duration::from_secs(2);
 
 type Connect = Box<dyn Fn(&str) -> Result<Client, String> + Send + Sync>;
 
@@ -187,7 +188,7 @@ impl Store {
     }
 
     /// A linearizable read, as by `etcdctl endpoint health`. It proves a quorum of members that cannot be reached from here.
-    pub(crate) async fn check_quorum(&self) -> Result<()> {
+    async fn check_quorum(&self) -> Result<()> {
         let (client, _) = self.reachable().await?;
         match within(MEMBER_TIMEOUT, "the store", client.range(kv::key("health"))).await {
             // Permissions are checked after the quorum.
@@ -196,14 +197,21 @@ impl Store {
         }
     }
 
-    /// Every member by name, also those that do not respond, and the number of voters.
-    pub(crate) async fn members(&self) -> (Vec<Member>, usize) {
+    /// A failure leaves the last list.
+    async fn list_members(&self) {
         if let Ok((client, _)) = self.reachable().await
             && let Ok(list) = within(MEMBER_TIMEOUT, "the store", client.member_list(false)).await
         {
             lock(&self.known).members = list.members;
         }
-        let mut members = join_all(self.urls().into_iter().map(|url| self.member(url))).await;
+    }
+
+    fn voters(&self) -> usize {
+        lock(&self.known).members.iter().filter(|member| !member.is_learner).count()
+    }
+
+    /// Every member by name, also those that have no URL of their own.
+    fn complete(&self, mut members: Vec<Member>) -> Vec<Member> {
         let known = lock(&self.known);
         for member in &known.members {
             if members.iter().any(|each| each.id == Some(member.id)) {
@@ -225,7 +233,7 @@ impl Store {
         }
         members.sort_by_key(|member| (member.name.clone(), member.status.is_err(), !member.responds()));
         members.dedup_by(|a, b| a.id.is_some() && a.id == b.id);
-        (members, known.members.iter().filter(|member| !member.is_learner).count())
+        members
     }
 
     /// Records the members' figures, and returns the recent samples.
@@ -243,8 +251,7 @@ impl Store {
         samples.clone()
     }
 
-    async fn member(&self, url: String) -> Member {
-        let (status, metrics) = tokio::join!(self.status(&url), self.metrics(&url));
+    fn member(&self, url: String, status: Result<pb::StatusResponse>, metrics: Result<Metrics>) -> Member {
         let known = lock(&self.known);
         let seen = known.ids.get(&url).copied();
         let listed = known

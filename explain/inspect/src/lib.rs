@@ -7,6 +7,7 @@ pub mod journal;
 mod kinds;
 mod kubectl;
 mod session;
+pub mod store;
 pub mod trace;
 pub mod why;
 

@@ -109,7 +109,11 @@ impl Extension for Demo {
 
     fn attach(&mut self, screen: &mut Screen) -> Option<mpsc::Receiver<String>> {
         let page = Arc::clone(&self.web.as_ref()?.demo);
-        screen.mirror_to(Box::new(move |is_ok, what, details| page.report(is_ok, what, details)));
+        // The lines after the first are the end of a log, which the terminal shows.
+        screen.mirror_to(Box::new(move |is_ok, what, details| match details.split_once('\n') {
+            Some((first, _)) => page.report(is_ok, what, &format!("{first} see the demo's terminal")),
+            None => page.report(is_ok, what, details),
+        }));
         self.clicks.take()
     }
 

@@ -85,10 +85,14 @@ async fn overview(plane: &Plane, has_quorum: bool) -> (Vec<Table>, Result<String
     }
 }
 
-/// The processes that hold a Lease; `None` if the API does not respond.
-pub(crate) async fn leaders(plane: &Plane) -> Option<Vec<&str>> {
+/// The processes that hold a Lease, each with its identity there; `None` if the API does not respond.
+pub(crate) async fn leaders(plane: &Plane) -> Option<Vec<(&str, String)>> {
     let leases = tokio::time::timeout(ANSWER_WITHIN, list::<Lease>(plane.client(), "kube-system")).await.ok()?.ok()?;
-    Some(plane.parts().iter().filter(|part| role(part, &leases) == "leader").map(|part| part.name()).collect())
+    let leaders = plane.parts().iter().filter(|part| role(part, &leases) == "leader").filter_map(|part| {
+        let lease = leases.iter().find(|lease| lease.name() == part.program())?;
+        Some((part.name(), lease.spec().holder_identity()?.to_owned()))
+    });
+    Some(leaders.collect())
 }
 
 async fn list<K: ResourceKind>(client: &Client, namespace: &str) -> Result<Vec<K>, String> {

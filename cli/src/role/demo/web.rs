@@ -81,8 +81,9 @@ impl Web {
 
 fn store_snapshot(cluster: &Cluster, report: &Report) -> Snapshot {
     let (mut snapshot, faults) = (Snapshot::default(), cluster.links().faults());
-    snapshot.verdict = report.verdict().map_or_else(|text| (false, text), |text| (true, text));
-    let leader = report.leader().filter(|_| snapshot.verdict.0).map(|(name, _)| name);
+    let (Ok(verdict) | Err(verdict)) = report.verdict();
+    snapshot.verdict = Some((report.health(), verdict));
+    let leader = report.leader_of_quorum();
     for (index, member) in cluster.members().iter().enumerate() {
         snapshot.add(member.name(), Tier::Store, describe(member.state()), leader == Some(member.name()));
         for peer in &cluster.members()[..index] {
@@ -93,12 +94,14 @@ fn store_snapshot(cluster: &Cluster, report: &Report) -> Snapshot {
     snapshot
 }
 
-fn add_plane(snapshot: &mut Snapshot, plane: &Plane, holders: &[&str]) {
+fn add_plane(snapshot: &mut Snapshot, plane: &Plane, holders: &[(&str, String)]) {
+    snapshot.holders = holders.iter().map(|(name, identity)| (identity.clone(), (*name).to_owned())).collect();
     for part in plane.parts() {
         let tiers = [(Component::Apiserver, Tier::Apiserver), (Component::Scheduler, Tier::Scheduler)];
         let tier =
             tiers.into_iter().find(|each| each.0.upstream() == part.program()).map_or(Tier::Controllers, |each| each.1);
-        snapshot.add(part.name(), tier, describe(part.state()), holders.contains(&part.name()) && !part.is_stopped());
+        let is_leader = holders.iter().any(|(name, _)| *name == part.name()) && !part.is_stopped();
+        snapshot.add(part.name(), tier, describe(part.state()), is_leader);
     }
     for node in plane.nodes() {
         snapshot.add(node.name(), Tier::Node, describe(node.state()), false);

@@ -191,7 +191,10 @@ impl<'a> Session<'a> {
         };
         let before = report.leader().map(|(leader, _)| leader.to_owned());
         for name in names {
-            let name = if name == "leader" { before.clone().unwrap_or(name) } else { name };
+            let Some(name) = (if name == "leader" { before.clone() } else { Some(name) }) else {
+                self.screen.fail(&format!("{verb} leader"), "the store has no leader now")?;
+                continue;
+            };
             let begun = Instant::now();
             let done = match self.actor(&name) {
                 Ok(actor) => act(self, actor).await,
@@ -240,7 +243,12 @@ impl<'a> Session<'a> {
         }
         actor.spawn()?;
         self.exits.push(until_ended(actor));
-        // A member that waits for a majority may get it later.
+        // The commands that would bring the majority back wait behind this one.
+        let member = self.cluster.member(actor.name()).ok().map(|member| member.name());
+        if !self.clients.ask(self.cluster).await.expects_majority(member) {
+            self.set_stopped(actor.name(), actor.is_stopped());
+            return Ok("started; it waits for a majority of the store's members");
+        }
         let ready = actor.ready().await;
         self.set_stopped(actor.name(), actor.is_stopped());
         ready?;
@@ -277,8 +285,12 @@ impl<'a> Session<'a> {
             return self.screen.fail("partition", &format!("{why}; as in `partition n1 | n2 n3`"));
         }
         let before = self.clients.ask(self.cluster).await.leader().map(|(leader, _)| leader.to_owned());
+        let is_restored = |(from, to, _): (String, String, _)| !partition.peers.contains(&(from, to));
+        let replaces = self.cluster.links().faults().into_iter().any(is_restored)
+            || !self.faults.cut.is_subset(&partition.relayed);
         self.cut(partition);
-        self.screen.ok("partition", &text, None)?;
+        let note = if replaces { "; the earlier partition has ended" } else { "" };
+        self.screen.ok("partition", &format!("{text}{note}"), None)?;
         self.await_leader(before.as_deref()).await
     }
 
@@ -307,7 +319,7 @@ impl<'a> Session<'a> {
         let begun = Instant::now();
         loop {
             let report = self.clients.ask(self.cluster).await;
-            if report.verdict().is_ok() || !report.has_majority() || begun.elapsed() >= LEADER_WITHIN {
+            if report.quorum().is_ok() || !report.has_majority() || begun.elapsed() >= LEADER_WITHIN {
                 return report;
             }
             tokio::time::sleep(LEADER_ASK_INTERVAL).await;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use fairlead_chaos_tests::cluster::process::{Cluster, State};
 use fairlead_etcd_client::{Client, Options, pb};
+use fairlead_store_health::{Health, Quorum};
 use futures::future::join_all;
 use tokio::time::timeout;
 
@@ -148,26 +149,52 @@ impl Report {
         })
     }
 
-    /// Whether writes can succeed, in a sentence; `Err` when they cannot.
-    pub fn verdict(&self) -> Result<String, String> {
+    /// Who leads with how many members; `Err` unless that is a majority.
+    pub(crate) fn quorum(&self) -> Result<String, String> {
         let members = self.rows.len();
         let quorum = members / 2 + 1;
         let answering = self.rows.iter().filter(|row| row.status.is_some()).count();
+        match self.leader().map(|(leader, term)| (leader, term, self.reached_by(leader))) {
+            Some((leader, term, reached)) if reached >= quorum => {
+                Ok(format!("{leader} leads in term {term} with {reached} of {members} members"))
+            }
+            Some((leader, _, reached)) => Err(format!(
+                "{leader} still reports itself as leader, with {reached} of {members} members (a majority is {quorum})"
+            )),
+            None => Err(format!("no leader; {answering} of {members} members respond, a majority is {quorum}")),
+        }
+    }
+
+    /// Whether the store accepts writes.
+    pub fn health(&self) -> Health {
+        // A member that is cut off may still have an alarm that the others have cleared.
+        let current = self.rows.iter().filter(|row| self.leader().is_some_and(|(leader, _)| leader == row.name));
+        let errors = current.flat_map(|row| &row.status).flat_map(|status| &status.errors).map(String::as_str);
+        let name = |id| {
+            let has_id = |row: &&Row| row.status.iter().flat_map(|it| &it.header).any(|it| it.member_id == id);
+            self.rows.iter().find(has_id).map(|row| row.name.clone())
+        };
+        Health::of(self.quorum().map_or_else(Quorum::Lost, |_| Quorum::Present), Ok(errors.collect()), &name)
+    }
+
+    /// The leader, if a majority follows it.
+    pub fn leader_of_quorum(&self) -> Option<&str> {
+        self.leader().filter(|_| self.quorum().is_ok()).map(|(name, _)| name)
+    }
+
+    /// Whether writes can succeed, in a sentence; `Err` when they cannot.
+    pub fn verdict(&self) -> Result<String, String> {
         let cut = match self.cut.as_slice() {
             [] => String::new(),
             cut => format!("; cut: {}", cut.iter().map(|(a, b)| format!("{a}→{b}")).collect::<Vec<_>>().join(" ")),
         };
-        let reached = self.leader().map(|(leader, term)| (leader, term, self.reached_by(leader)));
-        match reached {
-            Some((leader, term, reached)) if reached >= quorum => {
-                Ok(format!("{leader} leads in term {term} with {reached} of {members} members: writes succeed{cut}"))
+        let (Ok(quorum) | Err(quorum), health) = (self.quorum(), self.health());
+        match (&health, health.remedy()) {
+            (Health::Writable, _) => Ok(format!("{quorum}: writes succeed{cut}")),
+            (Health::Refusing(_), Some(remedy)) => {
+                Err(format!("{quorum}, but writes are refused: {}; see {}{cut}", health.cause(), remedy.runbook))
             }
-            Some((leader, _, reached)) => Err(format!(
-                "{leader} still reports itself as leader, with {reached} of {members} members (a majority is {quorum}): writes wait{cut}"
-            )),
-            None => Err(format!(
-                "no leader; {answering} of {members} members respond, a majority is {quorum}: writes wait{cut}"
-            )),
+            _ => Err(format!("{quorum}: writes wait{cut}")),
         }
     }
 
@@ -176,11 +203,20 @@ impl Report {
         self.rows.iter().any(|row| row.status.is_some() && self.reached_by(&row.name) > self.rows.len() / 2)
     }
 
+    /// Whether `member`, or any member for `None`, will have a majority once those that are starting have started.
+    pub(crate) fn expects_majority(&self, member: Option<&str>) -> bool {
+        let alive = || self.rows.iter().filter(|row| matches!(row.state, State::Running | State::Starting));
+        let peers = |row: &Row| alive().filter(|peer| self.is_linked(&row.name, &peer.name)).count();
+        alive().any(|row| member.is_none_or(|member| member == row.name) && peers(row) > self.rows.len() / 2)
+    }
+
+    fn is_linked(&self, a: &str, b: &str) -> bool {
+        !self.cut.iter().any(|(from, to)| (from == a && to == b) || (from == b && to == a))
+    }
+
     /// Members that answer and whose links to and from `leader` are whole, itself included.
     fn reached_by(&self, leader: &str) -> usize {
-        let whole = |a: &str, b: &str| !self.cut.iter().any(|(from, to)| from == a && to == b);
-        let reached = |row: &&Row| row.status.is_some() && whole(leader, &row.name) && whole(&row.name, leader);
-        self.rows.iter().filter(reached).count()
+        self.rows.iter().filter(|row| row.status.is_some() && self.is_linked(leader, &row.name)).count()
     }
 }
 
@@ -219,6 +255,28 @@ mod tests {
         assert!(report.verdict().unwrap_err().starts_with("no leader; 1 of 3 members respond"));
         assert!(report.lines().nth(1).unwrap().starts_with("n2 state=running role=no-leader term=4 revision=9"));
         assert_eq!(report.table().lines().count(), 4);
+    }
+
+    #[test]
+    fn writes_do_not_succeed_under_an_alarm() {
+        let mut rows = vec![row("n1", State::Running, 1, 1, 3), row("n2", State::Running, 2, 1, 3)];
+        rows[0].status.as_mut().unwrap().errors.push("memberID:2 alarm:NOSPACE".to_owned());
+        let report = Report { rows, cut: Vec::new() };
+        let verdict = report.verdict().unwrap_err();
+        assert!(verdict.contains("writes are refused: member n2 has the alarm NOSPACE"), "{verdict}");
+        assert_eq!(report.leader_of_quorum(), Some("n1"));
+    }
+
+    #[test]
+    fn a_starting_member_expects_a_majority_only_of_processes_that_it_reaches() {
+        let report = |second| {
+            let rows = [("n1", State::Starting), ("n2", second), ("n3", State::Stopped)];
+            Report { rows: rows.map(|(name, state)| row(name, state, 1, 0, 1)).into(), cut: Vec::new() }
+        };
+        let states = [State::Stopped, State::Paused, State::Starting, State::Running];
+        assert_eq!(states.map(|state| report(state).expects_majority(Some("n1"))), [false, false, true, true]);
+        let cut = Report { cut: vec![("n2".to_owned(), "n1".to_owned())], ..report(State::Running) };
+        assert!(!cut.expects_majority(None));
     }
 
     #[test]
