@@ -26,8 +26,8 @@ use crate::filters::answer;
 use crate::metrics::Metrics;
 use crate::request::parameters;
 
+pub(crate) use checks::EtcdMember;
 pub use checks::{Component, Etcd, Fine, Hook, Keys, Stopping};
-pub(crate) use checks::{EtcdAlarms, EtcdMember};
 pub use fairlead_apiserver_base::done::Done;
 pub use log::Log;
 
@@ -72,7 +72,13 @@ impl Health {
         Health { checks, optional: Vec::new(), started: Instant::now(), grace, metrics }
     }
 
-    pub(crate) fn with_optional(mut self, check: Arc<dyn Check>) -> Health {
+    /// Adds the optional checks of the store.
+    pub(crate) fn with_store(self, member: EtcdMember) -> Health {
+        let alarms = checks::EtcdAlarms { client: member.client.clone(), timeout: member.timeout };
+        self.with_optional(Arc::new(member)).with_optional(Arc::new(alarms))
+    }
+
+    fn with_optional(mut self, check: Arc<dyn Check>) -> Health {
         self.optional.push(check);
         self
     }

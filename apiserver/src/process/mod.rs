@@ -215,9 +215,7 @@ impl Process {
         checks.push((Scope::Ready, Arc::new(Stopping(lifecycle.stopping.clone()))));
         let outage = store_contact::outage(&*stores.backend());
         let member = health::EtcdMember { client: told.clone(), outage, timeout: config.etcd.check_timeouts.1 };
-        let alarms = health::EtcdAlarms { client: told.clone(), timeout: member.timeout };
-        let health = Health::new(checks, config.serving.start_grace, metrics.clone());
-        let health = health.with_optional(Arc::new(member)).with_optional(Arc::new(alarms));
+        let health = Health::new(checks, config.serving.start_grace, metrics.clone()).with_store(member);
         let admission = flow_control(&config, &stores, &metrics, &mut tasks);
         let inside = Inside { stores: Arc::clone(&stores), admission: admission.clone() };
         let parts = Parts {

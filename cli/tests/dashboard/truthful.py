@@ -18,6 +18,13 @@ class DemoCase(Case):
         cls.demo = cls.enterClassContext(Process("demo", *arguments))
         cls.endpoints = cls.demo.printed(r"ETCDCTL_ENDPOINTS=(\S+)\n")
 
+    def tearDown(self):
+        """Starts what a case has left killed, so that its failure is not the next one's."""
+        last = {name: verb for verb, name in re.findall(r"ok (kill|restart) (\w+)", self.demo.output())}
+        if killed := [name for name, verb in last.items() if verb == "kill"]:
+            self.command(f"restart {' '.join(killed)}", f"ok restart {killed[-1]}")
+        super().tearDown()
+
     def etcdctl(self, *arguments, input=None):
         return run("etcdctl", "--endpoints", self.endpoints, *arguments, input=input)
 
@@ -171,7 +178,6 @@ class Members(DemoCase):
             self.page.shows("[aria-busy=true]", [])
         self.command("status")
         self.assertEqual(re.findall(r"ok kill (\w+)", self.demo.output()[start:]), [leader])
-        self.command(f"restart {leader}")
 
     def test_a_second_partition_says_that_the_first_has_ended(self):
         self.page.enter(self.demo, "/demo")

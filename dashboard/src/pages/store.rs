@@ -13,24 +13,16 @@ use crate::{chart, vitals};
 pub(super) async fn show(view: &View) -> Result<()> {
     let heading = ui::heading("Store", "Read from each member directly, with or without a quorum", html! {});
     view.layout(html! { (heading) (ui::region("store")) }).await;
-    let members = || async {
-        let store = view.store()?;
-        loop {
-            if let Some(seen) = view.vitals.store.observation(store) {
-                return Ok(render(&seen, &store.sample(&seen.members)));
+    loop {
+        match view.store() {
+            Ok(store) => {
+                if let Some(seen) = view.vitals.store.observation(store) {
+                    view.set("store", Ok(render(&seen, &store.sample(&seen.members)))).await;
+                }
             }
-            tokio::time::sleep(STATUS_INTERVAL / 10).await;
+            Err(problem) => view.set("store", Err(problem)).await,
         }
-    };
-    view.live("store", STATUS_INTERVAL / 2, members).await;
-    Ok(())
-}
-
-/// The leader of the newest term. Metrics have no term, and tell only whether their own member leads.
-fn leader(members: &[Member]) -> Option<&Member> {
-    match statuses(members).filter(|status| status.leader != 0).max_by_key(|status| status.raft_term) {
-        Some(status) => members.iter().find(|member| member.id == Some(status.leader)),
-        None => members.iter().find(|member| member.state().is_some_and(|state| state.role == Role::Leader)),
+        tokio::time::sleep(STATUS_INTERVAL / 2).await;
     }
 }
 
@@ -56,7 +48,7 @@ fn notices(Observation { members, quorum }: &Observation, health: &Health) -> Ht
 fn render(seen: &Observation, samples: &[Sample]) -> Html {
     let (members, health) = (&seen.members[..], seen.health());
     let responding = members.iter().filter(|member| member.responds()).count();
-    let current = leader(members);
+    let current = seen.leader();
     let leader = match seen.quorum {
         Quorum::Lost(_) => "none",
         _ => current.map_or("not known", |leader| &leader.name),

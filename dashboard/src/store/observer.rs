@@ -153,6 +153,17 @@ fn evident(members: &[Member], voters: usize) -> Option<Quorum> {
 }
 
 impl Observation {
+    /// The leader of the newest term. Metrics have no term, and tell only whether their own member leads. Followers go on naming
+    /// a leader that has gone, so one that does not respond counts only with a quorum.
+    pub(crate) fn leader(&self) -> Option<&Member> {
+        let members = &self.members;
+        let named = match statuses(members).filter(|status| status.leader != 0).max_by_key(|status| status.raft_term) {
+            Some(status) => members.iter().find(|member| member.id == Some(status.leader)),
+            None => members.iter().find(|member| member.state().is_some_and(|state| state.role == Role::Leader)),
+        };
+        named.filter(|member| member.responds() || self.quorum == Quorum::Present)
+    }
+
     pub(crate) fn health(&self) -> Health {
         // A member that is cut off may still have an alarm that the others have cleared.
         let mut current = statuses(&self.members).filter(|status| status.leader != 0).peekable();
@@ -188,6 +199,12 @@ mod tests {
         assert_eq!(evident(&members([None, Some(1), Some(1)]), 3), None);
         assert_eq!(evident(&members([Some(1), None, None]), 3), None);
         assert!(matches!(evident(&members([Some(0), None, None]), 3), Some(Quorum::Lost(_))));
+    }
+
+    #[test]
+    fn a_leader_that_does_not_respond_is_named_only_with_a_quorum() {
+        let leader = |quorum| Observation { members: members([None, Some(1), Some(1)]), quorum }.leader()?.id;
+        assert_eq!([Quorum::Present, Quorum::Unknown(String::new())].map(leader), [Some(1), None]);
     }
 
     #[test]
