@@ -2,8 +2,9 @@
 
 use std::process::ExitCode;
 
-use fairlead_explain::why::{Connection, Verdict};
-use fairlead_inspect::{Flags, why};
+use fairlead_apiserver::admission::{covers_host, held_hosts, node_access};
+use fairlead_explain::why::{Connection, Report, Upgrade, Verdict};
+use fairlead_inspect::{Flags, Session, store, why};
 
 use super::report::{self, Output};
 
@@ -16,6 +17,9 @@ pub(crate) struct Args {
     /// Examine the whole cluster: its nodes and all namespaces.
     #[arg(short = 'A', long, conflicts_with_all = ["object", "from", "to"])]
     all_namespaces: bool,
+    /// List the objects of a cluster of the last release that this release will refuse or serve differently.
+    #[arg(long, conflicts_with_all = ["object", "from", "to"])]
+    upgrade: bool,
     /// The pod that connects.
     #[arg(long, value_name = "POD", requires = "to")]
     from: Option<String>,
@@ -34,23 +38,38 @@ pub(crate) fn run(args: &Args) -> ExitCode {
 
 async fn explain(args: &Args) -> anyhow::Result<ExitCode> {
     let session = args.cluster.session()?;
-    let report = match (&args.from, &args.to) {
+    let report = match tokio::join!(examine(args, &session), store::health(&session)) {
+        (Ok(report), health) => store::qualify(report, &health),
+        (Err(error), health) => {
+            let Some(mut report) = store::report(&health) else { return Err(error) };
+            report.notes.push(format!("{error:#}"));
+            report.sanitized()
+        }
+    };
+    args.output.print(&report, || report.to_string())?;
+    Ok(u8::from(!matches!(report.verdict, Verdict::Healthy | Verdict::Unchecked)).into())
+}
+
+async fn examine(args: &Args, session: &Session) -> anyhow::Result<Report> {
+    Ok(match (&args.from, &args.to) {
         (Some(from), Some(to)) => {
             let pod = session.target(&[if from.contains('/') { from.clone() } else { format!("pod/{from}") }]).await?;
             anyhow::ensure!(pod.resource.kind == "Pod", "--from takes a pod, not {from}");
-            why::connection(&session, &pod.name, to).await?
+            why::connection(session, &pod.name, to).await?
+        }
+        _ if args.upgrade => {
+            session.kinds().await?;
+            why::upgrade(session, Upgrade { node_access, hosts: held_hosts, covers: covers_host }).await
         }
         _ if args.all_namespaces => {
             // A cluster that cannot be reached is an error, not a report.
             session.kinds().await?;
-            why::survey(&session, "").await
+            why::survey(session, "").await
         }
         _ if args.object.is_empty() => {
             let target = session.target(&[format!("namespace/{}", session.namespace)]).await?;
-            why::object(&session, &target).await?
+            why::object(session, &target).await?
         }
-        _ => why::object(&session, &session.target(&args.object).await?).await?,
-    };
-    args.output.print(&report, || report.to_string())?;
-    Ok(u8::from(!matches!(report.verdict, Verdict::Healthy | Verdict::Unchecked)).into())
+        _ => why::object(session, &session.target(&args.object).await?).await?,
+    })
 }
