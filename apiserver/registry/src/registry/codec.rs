@@ -154,8 +154,8 @@ impl Codec {
         Arc::new(storage::Object { key, encoded, attributes, memo, ..*stored })
     }
 
-    /// The JSON of a stored object.
-    fn json<'s>(&self, stored: &'s [u8]) -> Result<Cow<'s, str>, BoxError> {
+    /// The JSON of a stored object, and whether it was stored in another version.
+    fn json<'s>(&self, stored: &'s [u8]) -> Result<(Cow<'s, str>, bool), BoxError> {
         if stored.starts_with(self.head.as_bytes()) {
             let revised = match self.ty {
                 Some(_) => json::validate(stored).map(|()| None)?,
@@ -164,21 +164,22 @@ impl Codec {
                     self.model.revise(&mut object).then_some(object)
                 }
             };
-            return Ok(match revised {
+            let json = match revised {
                 Some(revised) => Cow::Owned(String::from_utf8(json::encode(&revised, None))?),
                 None => Cow::Borrowed(std::str::from_utf8(stored)?),
-            });
+            };
+            return Ok((json, false));
         }
         let form = if stored.starts_with(envelope::MAGIC) { Form::Protobuf } else { Form::Json };
         let mut object = body::decode(stored, form, Some(&self.kind), Unknown::Ignore)?.object;
         self.model.revise(&mut object);
-        if self.model.converter().is_some() {
-            // It is converted when somebody wants it.
-            return Ok(Cow::Owned(String::from_utf8(json::encode(&object, self.ty))?));
+        let has_other_version = object.kind != self.kind;
+        // With a webhook, it is converted when somebody wants it.
+        if self.model.converter().is_none() {
+            object = self.model.convert(object, &self.kind.group_version())?;
+            self.model.strategy().default(&mut object);
         }
-        let mut object = self.model.convert(object, &self.kind.group_version())?;
-        self.model.strategy().default(&mut object);
-        Ok(Cow::Owned(String::from_utf8(json::encode(&object, self.ty))?))
+        Ok((Cow::Owned(String::from_utf8(json::encode(&object, self.ty))?), has_other_version))
     }
 
     fn attributes_of(&self, json: &str, outline: Outline<'_>) -> Attributes {
@@ -194,6 +195,7 @@ impl Codec {
             uid: (!header.uid.is_empty()).then(|| header.uid.into()),
             labels: labels.into(),
             fields: fields.chain(self.model.selectable(json)).collect(),
+            has_other_version: false,
         }
     }
 }
@@ -225,17 +227,18 @@ pub(super) fn at_revision(object: &storage::Object, revision: Revision) -> Resul
 
 impl storage::Codec for Codec {
     fn attributes(&self, stored: &[u8]) -> Result<Attributes, BoxError> {
-        let json = self.json(stored)?;
-        Ok(self.attributes_of(&json, Outline::read(&json, self.model.attributes())))
+        let (json, has_other_version) = self.json(stored)?;
+        Ok(Attributes { has_other_version, ..self.attributes_of(&json, Outline::read(&json, self.model.attributes())) })
     }
 
     fn splice(&self, object: &Bytes, revision: Revision) -> Result<Bytes, BoxError> {
-        let json = self.json(object)?;
+        let (json, _) = self.json(object)?;
         spliced(&json, Seams::find(&json).as_ref(), revision)
     }
 
     fn read(&self, stored: &Bytes, revision: Revision) -> Result<(Bytes, Attributes), BoxError> {
-        let json = self.json(stored)?;
+        let (json, has_other_version) = self.json(stored)?;
+        let attributes = |outline| Attributes { has_other_version, ..self.attributes_of(&json, outline) };
         let outline = Outline::read(&json, self.model.attributes());
         // Releases up to 0.2.0 stored a deletionTimestamp beyond the year 9999 for a huge grace period.
         let deleted = &outline.header.deletion_timestamp;
@@ -243,9 +246,9 @@ impl storage::Codec for Codec {
             && Instant::parse(deleted, Precision::Seconds).is_err()
             && let Some(mut repaired) = self.salvage(json.as_bytes()).filter(|object| object.decode_error().is_none())
         {
-            return Ok((self.splice(&self.encode(&mut repaired), revision)?, self.attributes_of(&json, outline)));
+            return Ok((self.splice(&self.encode(&mut repaired), revision)?, attributes(outline)));
         }
-        Ok((spliced(&json, outline.seams.as_ref(), revision)?, self.attributes_of(&json, outline)))
+        Ok((spliced(&json, outline.seams.as_ref(), revision)?, attributes(outline)))
     }
 
     fn surely_differs(&self, value: &[u8], current: &[u8]) -> bool {

@@ -55,6 +55,7 @@ mod tests {
             uid: None,
             labels: [("app".into(), "web".into()), ("tier".into(), "front".into())].into(),
             fields: [("status.phase".into(), "Running".into())].into(),
+            has_other_version: false,
         };
         for (labels, fields, selected) in [
             ("", "", true),

@@ -311,7 +311,7 @@ mod tests {
         let key = || Key::new("/registry/things/n/x".to_owned());
         let on = |node: &str| {
             let fields = [("spec.nodeName".into(), node.into())].into();
-            let attributes = Attributes { namespace: None, name: "x".into(), uid: None, labels: [].into(), fields };
+            let attributes = Attributes { name: "x".into(), fields, ..Attributes::default() };
             let (encoded, seal, memo) = Default::default();
             Some(Ok(Arc::new(Object { key: key(), revision: Revision::ZERO, encoded, attributes, seal, memo })))
         };

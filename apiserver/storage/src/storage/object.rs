@@ -27,6 +27,8 @@ pub struct Attributes {
     pub labels: Box<[(Box<str>, Box<str>)]>,
     /// Fields that the kind's field selectors know, beside name and namespace.
     pub fields: Box<[(Arc<str>, Box<str>)]>,
+    /// Whether the store has it in another version than a write would give it.
+    pub has_other_version: bool,
 }
 
 impl Attributes {

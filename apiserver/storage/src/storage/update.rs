@@ -243,13 +243,14 @@ impl Current {
         }
     }
 
-    /// Whether writing this would change nothing. What an older key has sealed is written anew by the current one.
+    /// Whether writing this would change nothing. What has an older key or version is written anew, which is how
+    /// both are migrated.
     fn is_the_same(&self, storage: &dyn Storage, value: &Bytes) -> Result<bool, Error> {
         let Some(object) = &self.object else { return Ok(false) };
         if storage.codec().seal().is_some_and(|seal| seal.current() != object.seal) {
             return Ok(false);
         }
-        if storage.codec().surely_differs(value, &object.encoded) {
+        if object.attributes.has_other_version || storage.codec().surely_differs(value, &object.encoded) {
             return Ok(false);
         }
         let spliced = storage.codec().splice(value, object.revision);

@@ -61,6 +61,7 @@ impl Codec for ThingCodec {
             uid: text(&metadata["uid"]),
             labels: labels.filter_map(|(key, value)| Some((key.as_str().into(), text(value)?))).collect(),
             fields: Box::default(),
+            has_other_version: false,
         })
     }
 
