@@ -22,9 +22,15 @@ use crate::authz::Rule;
 /// How the names of a federation's members begin on their hub.
 const MEMBERS: &str = "system:serviceaccount:fairlead-member-";
 
-/// A hub's bindings are mostly meant for the users and pods of its members. Those for everyone give a member's agent nothing.
-fn is_bound(user: &User, group: &str) -> bool {
-    !(user.name.starts_with(MEMBERS) && matches!(group, "system:authenticated" | "system:serviceaccounts"))
+/// A hub's bindings are mostly meant for the users and pods of its members. Those for everyone give a member's agent only
+/// what every client needs: discovery, and asking about its own rights.
+fn is_bound(user: &User, group: &str, binding: &Binding) -> bool {
+    let is_basic = || {
+        binding.role_kind == "ClusterRole"
+            && matches!(&*binding.role_name, "system:discovery" | "system:basic-user" | "system:public-info-viewer")
+    };
+    let is_everyone = matches!(group, "system:authenticated" | "system:serviceaccounts");
+    !(is_everyone && user.name.starts_with(MEMBERS)) || is_basic()
 }
 
 /// Whom a binding means.
@@ -189,10 +195,12 @@ impl Index {
     ) {
         let scopes = ["", namespace].into_iter().take(if namespace.is_empty() { 1 } else { 2 });
         for scope in scopes.filter_map(|namespace| self.scopes.get(namespace)) {
-            let by_group =
-                user.groups.iter().filter(|group| is_bound(user, group)).filter_map(|group| scope.by_group.get(group));
+            let by_group = user.groups.iter().flat_map(|group| {
+                let grants = scope.by_group.get(group).into_iter().flatten();
+                grants.filter(move |grant| is_bound(user, group, &grant.binding))
+            });
             let mut seen: Vec<*const Binding> = Vec::new();
-            for grant in scope.by_user.get(&user.name).into_iter().chain(by_group).flatten() {
+            for grant in scope.by_user.get(&user.name).into_iter().flatten().chain(by_group) {
                 let binding = Arc::as_ptr(&grant.binding);
                 if seen.contains(&binding) {
                     continue;
