@@ -42,12 +42,12 @@ struct Response {
     /// In microseconds since 1970.
     time: u64,
     #[serde(default)]
-    may_have_record: bool,
+    lacks_record: bool,
 }
 
 /// The response of [`WISHES_PATH`].
 pub(crate) fn wishes(options: &Options, health: &Health) -> impl Serialize + use<> {
-    Response { wishes: Wishes::of(options), time: Time::now().0, may_have_record: health.may_have_record() }
+    Response { wishes: Wishes::of(options), time: Time::now().0, lacks_record: health.lacks_record() }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -55,34 +55,28 @@ pub(super) struct Vote {
     pub(super) wishes: Wishes,
     /// The microseconds by which its clock is ahead, unless its response was too slow to tell.
     pub(super) offset: Option<i64>,
-    /// False once it has seen that its destination lacks the timeline's record.
-    pub(super) may_have_record: bool,
-}
-
-/// Why a voter has not responded in time.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Silence {
-    /// It is still connected.
-    Slow,
-    Unreachable,
+    /// Whether it has seen that its destination has no record of the timeline.
+    pub(super) lacks_record: bool,
 }
 
 impl Vote {
     pub(super) fn decode(response: &[u8], sent: Time, received: Time) -> Option<Vote> {
-        let Response { wishes, time, may_have_record } = serde_json::from_slice(response).ok()?;
+        let Response { wishes, time, lacks_record } = serde_json::from_slice(response).ok()?;
         let offset = time.cast_signed().saturating_sub(sent.0.midpoint(received.0).cast_signed());
-        Some(Vote { wishes, offset: (sent.distance(received) < SKEW_MAX / 2).then_some(offset), may_have_record })
+        Some(Vote { wishes, offset: (sent.distance(received) < SKEW_MAX / 2).then_some(offset), lacks_record })
     }
 }
 
 /// The leader's destination lacks the timeline's record, and another voter's may have it.
 #[derive(Debug, thiserror::Error)]
-#[error("the timeline's record is missing here, but another member has it or cannot tell; is the volume mounted?")]
+#[error(
+    "the timeline's record is missing here, but another member has it or cannot tell; is the volume mounted, and do all voters run?"
+)]
 pub(super) struct RecordElsewhere;
 
 /// The last responses of all voters, this member's first.
 #[derive(Clone, Debug)]
-pub(super) struct Votes(pub(super) Vec<Result<Vote, Silence>>);
+pub(super) struct Votes(pub(super) Vec<Option<Vote>>);
 
 impl Votes {
     fn wishes(&self) -> impl Iterator<Item = &Wishes> {
@@ -90,13 +84,11 @@ impl Votes {
     }
 
     /// Call before a missing record is written again. An unmounted volume leaves an empty directory, which takes writes.
+    /// Silence proves nothing: the only voter with the volume may be paused.
     pub(super) fn require_record_nowhere(&self) -> io::Result<()> {
-        let is_elsewhere = self.0.iter().skip(1).any(|it| match it {
-            Ok(vote) => vote.wishes.retention.is_some() && vote.may_have_record,
-            Err(Silence::Slow) => true,
-            Err(Silence::Unreachable) => false,
-        });
-        if is_elsewhere { Err(io::Error::other(RecordElsewhere)) } else { Ok(()) }
+        let has_none = |vote: &Vote| vote.lacks_record || vote.wishes.retention.is_none();
+        let is_nowhere = self.0.iter().skip(1).all(|it| it.as_ref().is_some_and(has_none));
+        if is_nowhere { Ok(()) } else { Err(io::Error::other(RecordElsewhere)) }
     }
 
     /// The least that is enough for a majority, if a majority has responded with an archive.
@@ -117,7 +109,7 @@ impl Votes {
     }
 
     pub(super) fn are_complete(&self) -> bool {
-        self.0.iter().all(Result::is_ok)
+        self.0.iter().all(Option::is_some)
     }
 
     /// Whether every voter with an archive asks for the end of its encryption. A missing flag may be a mistake.
@@ -163,24 +155,22 @@ mod tests {
             recipients: Vec::from_iter((backups == 60).then(|| "key".to_owned())),
             is_plain: false,
         };
-        let vote = |it: &u64| (*it > 0).then(|| Vote { wishes: wishes(*it), ..Vote::default() });
-        Votes(backups.iter().map(|it| vote(it).ok_or(Silence::Unreachable)).collect())
+        Votes(backups.iter().map(|it| (*it > 0).then(|| Vote { wishes: wishes(*it), ..Vote::default() })).collect())
     }
 
     #[test]
-    fn an_empty_destination_is_filled_only_if_every_running_voter_has_seen_it_empty() {
-        let unprobed = Health::default().may_have_record();
-        let with_archive = |may_have_record| Vote { may_have_record, ..votes(&[5]).0.remove(0).unwrap() };
+    fn an_empty_destination_is_filled_only_if_every_voter_has_seen_it_empty() {
+        let with_archive = |lacks_record| Vote { lacks_record, ..votes(&[5]).0.remove(0).unwrap() };
+        let of_0_6_0 = br#"{"wishes": {"retention": {"backups": 5, "seconds": 5}}, "time": 0}"#;
         for (third, is_filled) in [
-            (Ok(with_archive(false)), true),
-            (Ok(Vote { may_have_record: unprobed, ..Vote::default() }), true),
-            (Err(Silence::Unreachable), true),
-            (Ok(with_archive(true)), false),
-            (Ok(with_archive(unprobed)), false),
-            (Err(Silence::Slow), false),
+            (Some(with_archive(true)), true),
+            (Some(Vote::default()), true),
+            (Some(with_archive(false)), false),
+            (Some(with_archive(Health::default().lacks_record())), false),
+            (Some(Vote::decode(of_0_6_0, Time(0), Time(0)).unwrap()), false),
+            (None, false),
         ] {
-            let mut votes = votes(&[5, 5]);
-            votes.0.push(third);
+            let votes = Votes(vec![Some(with_archive(false)), Some(with_archive(true)), third]);
             assert_eq!(votes.require_record_nowhere().is_ok(), is_filled, "{votes:?}");
         }
     }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use tempfile::NamedTempFile;
 
-use super::agreement::{Silence, Vote, WISHES_PATH};
+use super::agreement::{Vote, WISHES_PATH};
 use super::record::Owner;
 use super::{Time, restored};
 use crate::apply::{Answer, Proposal};
@@ -62,7 +62,7 @@ pub(super) trait Host: Send + Sync {
     /// Whether the state has every write that was acknowledged before the call.
     async fn has_quorum(&self) -> bool;
     /// One for each other voter; `None` for one that does not respond.
-    async fn ask_voters(&self) -> Vec<Result<Vote, Silence>>;
+    async fn ask_voters(&self) -> Vec<Option<Vote>>;
 
     /// The replicated record: its generation u64, then JSON. Empty if there is none.
     fn record(&self) -> Bytes;
@@ -107,12 +107,10 @@ pub(super) fn owner(member: &str, data_dir: &std::path::Path) -> Owner {
 }
 
 impl Running {
-    async fn ask(&self, voter: u64) -> Result<Vote, Silence> {
-        let node = self.ctx.extras().node.as_ref().ok_or(Silence::Unreachable)?;
-        let sent = self.own_time();
-        let response = node.post_to_peer(voter, WISHES_PATH, Vec::new(), RESPONSE_MAX).await;
-        let vote = response.ok().and_then(|it| Vote::decode(&it, sent, self.own_time()));
-        vote.ok_or_else(|| if node.is_connected_to(voter) { Silence::Slow } else { Silence::Unreachable })
+    async fn ask(&self, voter: u64) -> Option<Vote> {
+        let (node, sent) = (self.ctx.extras().node.as_ref()?, self.own_time());
+        let response = node.post_to_peer(voter, WISHES_PATH, Vec::new(), RESPONSE_MAX).await.ok()?;
+        Vote::decode(&response, sent, self.own_time())
     }
 }
 
@@ -174,7 +172,7 @@ impl Host for Running {
         tokio::time::timeout(RESPONSE_MAX, self.ctx.consensus.read_barrier()).await == Ok(Ok(()))
     }
 
-    async fn ask_voters(&self) -> Vec<Result<Vote, Silence>> {
+    async fn ask_voters(&self) -> Vec<Option<Vote>> {
         let own = self.ctx.consensus.status().member;
         let others = self.ctx.members.list().into_iter().filter(|it| !it.is_learner && it.id != own);
         join_all(others.map(|it| self.ask(it.id))).await

@@ -15,6 +15,7 @@ pub(super) struct Ledger {
     record: Option<Record>,
     /// When `record.running` was right. Followers count too, so that a new leader loses no time.
     since: Instant,
+    refreshed: Instant,
 }
 
 /// Until all members know records, each leader keeps one of its own in memory, and publishes none.
@@ -29,11 +30,16 @@ pub(super) fn decode(stored: &[u8]) -> Option<Record> {
 
 impl Ledger {
     pub(super) fn new() -> Ledger {
-        Ledger { stored: Bytes::new(), record: None, since: Instant::now() }
+        Ledger { stored: Bytes::new(), record: None, since: Instant::now(), refreshed: Instant::now() }
     }
 
     pub(super) fn refresh(&mut self, host: &dyn Host) {
-        let stored = host.record();
+        let (stored, status, now) = (host.record(), host.status(), Instant::now());
+        // Without a leader nothing is archived, so that time must not make files expire.
+        if status.led.or(status.leading).is_none() {
+            self.since += now - self.refreshed.max(self.since);
+        }
+        self.refreshed = now;
         if stored != self.stored {
             (self.record, self.stored, self.since) = (decode(&stored), stored, Instant::now());
         }

@@ -18,6 +18,10 @@ const READ_EVERY: Duration = Duration::from_secs(5);
 /// After how long without a success a leader hands over. By then, an outage for all members has ended the others' successes too.
 const LOST_AFTER: Duration = Duration::from_secs(35);
 
+/// For how long a member whose uploads have failed is not chosen as a successor, so that a failure of all moves the leadership
+/// around only once in that time.
+const FAILED_UPLOADS_KEPT: Duration = Duration::from_secs(10 * 60);
+
 /// How often a small file is written and deleted, unless that fails.
 const WRITE_EVERY: Duration = Duration::from_secs(10 * 60);
 
@@ -55,10 +59,18 @@ fn probe(destination: &Destination, timeline: Option<&str>, file: Option<&str>) 
 pub(super) async fn report_contact(feed: &Feed, health: &Health) {
     let began = Instant::now();
     loop {
-        let is_lost = health.read(|it| it.is_record_elsewhere || it.reached.unwrap_or(began).elapsed() >= LOST_AFTER);
-        feed.set_contact(health.is_reachable(), is_lost);
+        let (is_reachable, is_lost) = contact(health, began);
+        feed.set_contact(is_reachable, is_lost);
         tokio::time::sleep(2 * POLL).await;
     }
+}
+
+/// Whether this member can take over, and whether it should hand over. A probe's small file may pass where uploads do not.
+fn contact(health: &Health, began: Instant) -> (bool, bool) {
+    health.update(|it| it.failed_uploads = it.failed_uploads.filter(|(_, last)| last.elapsed() < FAILED_UPLOADS_KEPT));
+    let has_failed = health.read(|it| it.failed_uploads.is_some_and(|(since, last)| last - since >= LOST_AFTER));
+    let is_lost = health.read(|it| it.is_record_elsewhere || it.reached.unwrap_or(began).elapsed() >= LOST_AFTER);
+    (health.is_reachable() && !has_failed, is_lost || has_failed)
 }
 
 pub(super) async fn run(member: &Member) {
@@ -112,5 +124,27 @@ pub(super) async fn run(member: &Member) {
                 break;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_whose_uploads_keep_failing_hands_over_and_is_no_successor_for_a_while() {
+        let (health, began) = (Health::default(), Instant::now());
+        let after = async |time, fails: bool| {
+            tokio::time::sleep(time).await;
+            health.update(|it| {
+                (it.is_probed, it.reached) = (true, Some(Instant::now()));
+                it.failed_uploads = fails.then(|| (began, Instant::now())).or(it.failed_uploads);
+            });
+            contact(&health, began)
+        };
+        assert_eq!(after(LOST_AFTER / 2, true).await, (true, false));
+        assert_eq!(after(LOST_AFTER / 2, true).await, (false, true));
+        assert_eq!(after(FAILED_UPLOADS_KEPT / 2, false).await, (false, true));
+        assert_eq!(after(FAILED_UPLOADS_KEPT / 2, false).await, (true, false));
     }
 }

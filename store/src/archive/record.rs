@@ -252,7 +252,7 @@ pub(super) struct Published {
     pub(super) boot: Option<super::boot::Boot>,
 }
 
-fn path(timeline: &str) -> String {
+pub(super) fn path(timeline: &str) -> String {
     format!("{timeline}/record.json")
 }
 
@@ -326,14 +326,12 @@ mod tests {
 
     /// A voter with the key `-` does not respond.
     fn adopt(record: &mut Record, keys: &str) -> String {
-        use super::super::agreement::{Silence, Vote, Wishes};
+        use super::super::agreement::{Vote, Wishes};
         let vote = |key: &str| Vote {
             wishes: Wishes { recipients: vec![key.to_owned()], ..Wishes::default() },
             ..Vote::default()
         };
-        record.adopt(&Votes(
-            keys.split(' ').map(|key| (key != "-").then(|| vote(key)).ok_or(Silence::Unreachable)).collect(),
-        ));
+        record.adopt(&Votes(keys.split(' ').map(|key| (key != "-").then(|| vote(key))).collect()));
         record.recipients.join(" ")
     }
 

@@ -94,6 +94,8 @@ pub(super) struct Findings {
     pub(super) lacks_record: bool,
     /// Whether it leads, and only another member may have that record.
     pub(super) is_record_elsewhere: bool,
+    /// When its uploads as the leader began to fail, and when they last did. A success clears it.
+    pub(super) failed_uploads: Option<(Instant, Instant)>,
     pub(super) probe_error: Option<String>,
     pub(super) probe_warnings: Vec<String>,
     pub(super) vote_warnings: Vec<String>,
@@ -170,8 +172,8 @@ impl Health {
         self.read(|it| it.is_probed && it.reached.is_some_and(|at| at.elapsed() < REACHABLE_FOR))
     }
 
-    pub(super) fn may_have_record(&self) -> bool {
-        !self.read(|it| it.lacks_record)
+    pub(super) fn lacks_record(&self) -> bool {
+        self.read(|it| it.lacks_record)
     }
 
     pub(super) fn wanted_check(&self) -> u64 {

@@ -132,10 +132,9 @@ pub(super) async fn take_over(member: &Member, term: u64, past: Past<'_>, votes:
             begin_record(&mut record, name, Some(parent.as_parent(point)), position)
         }
         (None, None, Some(name)) => {
+            votes.require_record_nowhere()?;
             let destination = member.target.destination.to_string();
-            if record.destination == destination {
-                votes.require_record_nowhere()?;
-            } else {
+            if record.destination != destination {
                 member.metrics.gaps.inc();
                 tracing::error!(target: "archive", before = record.destination, destination, "the destination has changed, and lacks changes that were archived; all members need the same one");
                 (record.backups, record.gaps, record.breaks, record.damaged) = Default::default();

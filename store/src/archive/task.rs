@@ -238,7 +238,7 @@ impl Member {
     /// Asks the voters, and corrects the clock.
     async fn vote(&self) -> Votes {
         let own = Vote { wishes: self.wishes.clone(), offset: Some(0), ..Vote::default() };
-        let votes = Votes(std::iter::once(Ok(own)).chain(self.host.ask_voters().await).collect());
+        let votes = Votes(std::iter::once(Some(own)).chain(self.host.ask_voters().await).collect());
         let (offset, mut warnings) = (votes.clock_offset(), Vec::new());
         offset.inspect(|offset| self.host.clock().correct(self.host.own_time(), *offset));
         let differs = |it: &i64| u128::from(it.unsigned_abs()) > SKEW_MAX.as_micros();
@@ -308,6 +308,10 @@ impl Member {
         };
         let is_last = is_stopping || status.leading.is_none();
         let result = writer.step(self, lasting, votes, is_last).await;
+        let now = Instant::now();
+        self.health.update(|it| {
+            it.failed_uploads = result.is_err().then(|| (it.failed_uploads.map_or(now, |(since, _)| since), now));
+        });
         *kept = (!is_last && !matches!(result, Ok(false))).then_some(writer);
         result.map(drop)
     }

@@ -129,10 +129,6 @@ impl Node {
         self.peers.post(peer, path, body, (self.replica.timing.election, deadline)).await
     }
 
-    pub(crate) fn is_connected_to(&self, peer: u64) -> bool {
-        self.peers.contacts().to(peer).is_active()
-    }
-
     pub(crate) fn set_leader_priority(&self, priority: u32) {
         self.leadership.set_leader_priority(priority);
     }

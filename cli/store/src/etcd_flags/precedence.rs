@@ -134,7 +134,7 @@ pub(super) fn merge(given: &mut Settings, file: Settings, path: &Path) -> Result
     let directory = merge.choose_data_dir()?;
     let occupant = data_dir::occupant(&directory);
     // Restored data may be etcd's, and no settings have been used on it yet.
-    let user = if directory.join(UNSTARTED).exists() { Occupant::Etcd } else { occupant };
+    let user = if directory.join(UNSTARTED).try_exists().unwrap_or(true) { Occupant::Etcd } else { occupant };
     if occupant == Occupant::Etcd {
         file::reject_misplaced(&merge.file).map_err(|error| error.at(path.display().to_string()))?;
     }

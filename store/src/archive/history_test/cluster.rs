@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::apply::stamp::Stamp;
 use crate::apply::{Answer, Applier, BatchId, Command, Proposal, encode_header, offline_applier};
 use crate::archive::Time;
-use crate::archive::agreement::{Silence, Vote, Wishes};
+use crate::archive::agreement::{Vote, Wishes};
 use crate::archive::host::{Host, Status};
 use crate::archive::record::Owner;
 use crate::engine::mem::MemEngine;
@@ -234,12 +234,11 @@ impl Host for Process {
         self.cluster.state().leader.is_some()
     }
 
-    async fn ask_voters(&self) -> Vec<Result<Vote, Silence>> {
+    async fn ask_voters(&self) -> Vec<Option<Vote>> {
         let vote = |it: &Machine| {
             let offset = Some(it.offset.load(Relaxed) - self.machine().offset.load(Relaxed));
-            let may_have_record = it.health.lock().unwrap().may_have_record();
-            let vote = Vote { wishes: it.wishes.clone(), offset, may_have_record };
-            it.is_up.load(Relaxed).then_some(vote).ok_or(Silence::Unreachable)
+            let lacks_record = it.health.lock().unwrap().lacks_record();
+            it.is_up.load(Relaxed).then(|| Vote { wishes: it.wishes.clone(), offset, lacks_record })
         };
         self.cluster.machines.iter().enumerate().filter(|it| it.0 != self.index).map(|it| vote(it.1)).collect()
     }

@@ -15,7 +15,7 @@ use super::super::ledger::Ledger;
 use super::super::owner::CHECK_MAX;
 use super::super::record::{MIXED_KEYS, Published};
 use super::super::task::{Member, detached};
-use super::super::{audit, retention};
+use super::super::{audit, record, retention};
 use super::Writer;
 use crate::planted::{self, NamedBug};
 use crate::simulated;
@@ -45,7 +45,11 @@ impl Writer {
         match member.quickly(move |destination| Published::fetch_intact(destination, &name)).await? {
             None if self.uploads[0].is_none() || planted::is(NamedBug::ArchiveTrustsItself) => {}
             None => {
-                votes.require_record_nowhere()?;
+                // A damaged record shows that the volume is mounted.
+                let path = record::path(&self.timeline.name);
+                if !member.quickly(move |destination| destination.exists(&path)).await? {
+                    votes.require_record_nowhere()?;
+                }
                 self.was_missing = true;
                 tracing::warn!(target: "archive", timeline = self.timeline.name, "the timeline's record is missing or damaged; listing its files");
                 self.relist(member, ledger).await?;

@@ -122,10 +122,6 @@ impl Contact {
         self.url.store(url, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_active(&self) -> bool {
-        self.is_active.load(Ordering::Relaxed)
-    }
-
     /// The peer has answered.
     pub(super) fn answered(&self) {
         if !self.is_active.load(Ordering::Relaxed) && !self.is_active.swap(true, Ordering::AcqRel) {

@@ -186,6 +186,40 @@ async fn a_leader_that_has_lost_the_destination_hands_over_and_an_outage_for_all
 }
 
 #[tokio::test]
+async fn a_leader_that_has_lost_the_volume_waits_for_a_paused_voter() {
+    let (shared, mut nodes) = (tempfile::tempdir().unwrap(), cluster::<3>());
+    for node in &mut nodes {
+        node.add(ARCHIVE);
+        shell(node, &format!("ln -s {} archive", shared.path().display())).await;
+    }
+    start_all(&mut nodes).await;
+    archived(&nodes[0], put(&nodes[0], "before").await).await;
+    let status = nodes[2].client().status().await.unwrap();
+    nodes.rotate_left(usize::from(status.leader == status.header.unwrap().member_id));
+    let [first, second, holder] = &nodes;
+    holder.signal(rustix::process::Signal::STOP);
+    // Until the others have given up its connections.
+    for node in [first, second] {
+        assert!(eventually(async || node.metrics().await.sum("etcd_network_active_peers") == 1.0).await);
+    }
+    for node in [first, second] {
+        shell(node, "mkdir bare; ln -sfn bare link; mv -T link archive").await;
+    }
+    for node in [first, second] {
+        assert!(node.logs(&["lacks the record"]).await, "{}", node.log());
+    }
+    let refusals = || [first, second].map(|node| node.log().matches("another member has it").count());
+    let before = refusals();
+    assert!(eventually(async || refusals() != before).await);
+    let revision = put(first, "unmounted").await;
+    holder.signal(rustix::process::Signal::CONT);
+    archived(holder, revision).await;
+    for node in [first, second] {
+        assert_eq!(shell(node, "find archive/ -name record.json -o -name '*.db'").await, "");
+    }
+}
+
+#[tokio::test]
 async fn a_time_is_refused_if_the_clock_was_set_forward_during_a_stop() {
     let library = shell(&Node::new("http", ""), "ls /usr/lib/*/faketime/libfaketimeMT.so.1").await;
     let mut node = Node::new("http", ARCHIVE);
