@@ -23,6 +23,8 @@ push_images() {
     push_image box:2 '"Cmd":["pause","2"]'
     push_image entrypoint:1 '"Entrypoint":["echo","entrypoint"],"Cmd":["cmd"]'
     { ldd "${programs[@]}" | grep -oP '/\S+(?= \()' || true; "$SUITE/agent.py" files; } | sort -u | cut -c2- | tar -C / -chT - | tar -xC $files
+    # The image has no ld.so.cache, which is how a machine finds the libraries of a compiler outside /usr.
+    for library in $(ldd "${programs[@]}" | grep -oP '=> \K/(?!lib|usr/lib)\S+' | sort -u); do ln -s "$library" $files/usr/lib; done
     cp -L "${programs[@]}" $files/usr/bin
     cp "$SUITE/agent.py" $files/bin/agent
     chmod u+s $files/usr/bin/id
