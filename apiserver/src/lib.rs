@@ -45,7 +45,7 @@ pub use fairlead_apiserver_storage::{cacher, storage};
 pub mod admission {
     pub use fairlead_apiserver_admission::{
         AdminAccess, DeviceSelectors, Error, Expressions, HostOwnership, Operation, Parts, Plugin, Review, Rounds,
-        Step, Times, chain, check_types, covers_host, held_hosts, node_access,
+        Step, Times, chain, check_types, covers_host, gateways_keeping_host, held_hosts, node_access,
     };
 }
 

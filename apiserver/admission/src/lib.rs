@@ -66,7 +66,7 @@ use tokio_util::sync::CancellationToken;
 pub use admin_access::AdminAccess;
 pub use chain::{Error, Parts, chain};
 pub use expressions::{DeviceSelectors, Expressions, check_types};
-pub use hosts::{HostOwnership, covers as covers_host, held as held_hosts};
+pub use hosts::{HostOwnership, covers as covers_host, held as held_hosts, keeping as gateways_keeping_host};
 pub use pod_security::node_access;
 pub use privileged::DENY_PRIVILEGED;
 pub use rounds::Rounds;
@@ -147,6 +147,17 @@ impl Review {
     /// The resource, as errors name it.
     pub fn group_resource(&self) -> GroupResource {
         GroupResource { group: self.resource_group.clone(), resource: self.resource.clone() }
+    }
+
+    /// Whether an administrator updates the record of a Node's deletion, as a server does to admit a machine again. No policy or webhook
+    /// was asked when the apiserver created it, so one that rejects it now would lock the machine out.
+    fn updates_node_deletion(&self) -> bool {
+        use fairlead_typed::well_known::{NodeDeletion, SYSTEM};
+        self.operation == Operation::Update
+            && self.is_of("", "configmaps")
+            && self.namespace == SYSTEM
+            && self.name.starts_with(&NodeDeletion::name(""))
+            && self.user.groups.iter().any(|group| group == "system:masters")
     }
 
     /// The object's name, or what it will be made from.

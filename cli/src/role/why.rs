@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use fairlead_apiserver::admission::{covers_host, held_hosts, node_access};
+use fairlead_apiserver::admission::{covers_host, gateways_keeping_host, held_hosts, node_access};
 use fairlead_explain::why::{Connection, Report, Upgrade, Verdict};
 use fairlead_inspect::{Flags, Session, store, why};
 
@@ -59,7 +59,11 @@ async fn examine(args: &Args, session: &Session) -> anyhow::Result<Report> {
         }
         _ if args.upgrade => {
             session.kinds().await?;
-            why::upgrade(session, Upgrade { node_access, hosts: held_hosts, covers: covers_host }).await
+            why::upgrade(
+                session,
+                Upgrade { node_access, hosts: held_hosts, covers: covers_host, keeping: gateways_keeping_host },
+            )
+            .await
         }
         _ if args.all_namespaces => {
             // A cluster that cannot be reached is an error, not a report.

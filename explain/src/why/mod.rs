@@ -36,6 +36,7 @@ mod survey;
 mod templates;
 mod trial;
 mod upgrade;
+mod upgrade_hosts;
 mod volumes;
 mod workloads;
 

@@ -13,10 +13,11 @@ use fairlead_typed::well_known::SYSTEM;
 use fairlead_typed::{Kind as _, metadata};
 
 use super::context::resource;
+use super::upgrade_hosts::routes;
 use super::{Context, Facts, Finding, Query, Reference, Report, Verdict, id, ingress, names, suspect, unknown};
 
 const ENFORCE: &str = "pod-security.kubernetes.io/enforce";
-const GATEWAY_API: &str = "gateway.networking.k8s.io";
+pub(super) const GATEWAY_API: &str = "gateway.networking.k8s.io";
 /// The kinds that can ask for access to the nodes.
 const REACHING_NODES: [&str; 9] = [
     "Pod.v1.",
@@ -37,13 +38,18 @@ const NOT_CHECKED: &str = "not checked: objects that do not exist now, policies 
 pub struct Upgrade {
     /// The access to the nodes that an object asks for.
     pub node_access: fn(&Object) -> Option<String>,
-    /// The hosts that an Ingress or a route gives to its namespace.
+    /// The hosts that an Ingress, a route or a Gateway gives to its namespace.
     pub hosts: fn(&Object) -> Vec<String>,
     /// Whether a wildcard of an object covers a host.
     pub covers: fn(&Object, &str, &str) -> bool,
+    /// The Gateways that keep a host from the routes of a namespace.
+    pub keeping: Keeping,
 }
 
-type Found<'f> = Vec<(&'f Object, Report)>;
+/// Takes all Gateways, the namespace's name and object, and the host.
+type Keeping = for<'g> fn(&[&'g Object], &str, Option<&Object>, &str) -> Vec<&'g Object>;
+
+pub(super) type Found<'f> = Vec<(&'f Object, Report)>;
 
 impl Upgrade {
     /// A report with one finding for each object and cause.
@@ -57,7 +63,10 @@ impl Upgrade {
         let mut found = self.reaching_nodes(cx, &tenants);
         found.extend(self.shared_hosts(cx, &tenants));
         found.extend(behind_policies(cx, &ingresses));
-        found.extend(fallbacks(cx, &ingresses));
+        let served = Vec::from_iter(ingresses.iter().copied().filter(|it| is_served(cx, it)));
+        found.extend(fallbacks(&served));
+        found.extend(self.fallback_routes(cx, &served));
+        found.extend(self.borrowed_certificates(&served));
         found.extend(log_roles(cx));
         found.extend(read_only_volumes(cx));
         let mut report = match found.len() {
@@ -100,15 +109,16 @@ impl Upgrade {
     }
 
     fn shared_hosts<'f>(&self, cx: &Context<'f>, tenants: &Tenants) -> Found<'f> {
-        let is_installed = |kind: &&str| {
-            let name = format!("{}s.{GATEWAY_API}", kind.to_lowercase());
-            cx.get_any("CustomResourceDefinition.v1.apiextensions.k8s.io".to_owned(), "", &name).found().is_some()
+        let objects = Vec::from_iter(routes(cx).into_iter().chain(everywhere(cx, &resource::<Ingress>())));
+        let gateways = Vec::from_iter(installed(cx, "Gateway"));
+        let namespaces = cx.all::<Namespace>("").unwrap_or_default();
+        let is_lent = |gateway: &Object, route: &Object, host: &str| {
+            let namespace = namespaces.iter().find(|it| it.name() == route.namespace()).map(|it| &***it);
+            let keeping = (self.keeping)(&gateways, route.namespace(), namespace, host);
+            !keeping.iter().any(|it| std::ptr::eq(*it, gateway))
         };
-        let routes = ["HTTPRoute", "GRPCRoute", "TLSRoute"].into_iter().filter(is_installed);
-        let kinds = routes.map(|kind| format!("{kind}.{GATEWAY_API}")).chain([resource::<Ingress>()]);
-        let objects: Vec<&Object> = kinds.flat_map(|kind| everywhere(cx, &kind)).collect();
         let mut holders: BTreeMap<String, Vec<&Object>> = BTreeMap::new();
-        for object in &objects {
+        for object in objects.iter().chain(&gateways) {
             (self.hosts)(object).into_iter().for_each(|host| holders.entry(host).or_default().push(object));
         }
         let wildcards: Vec<_> = holders.iter().filter(|(host, _)| host.starts_with('*')).collect();
@@ -121,6 +131,10 @@ impl Upgrade {
             let below = below.flat_map(|(name, all)| all.iter().map(move |other| (name, *other)));
             same.chain(above).chain(below).find_map(|(name, other)| {
                 let namespace = Some(other.namespace()).filter(|namespace| *namespace != object.namespace())?;
+                let narrower = if (self.covers)(object, host, name) { name } else { host };
+                if other.kind.kind == "Gateway" && object.kind.kind != "Ingress" && is_lent(other, object, narrower) {
+                    return None;
+                }
                 let refused = tenants.lacking(cx, object, |who| who.may_create(cx, object, namespace))?;
                 Some(format!(
                     "it is served as before, but {refused} cannot create it again, since {} in namespace {namespace} has \
@@ -139,6 +153,13 @@ impl Upgrade {
 
 fn everywhere<'f>(cx: &Context<'f>, kind: &str) -> &'f [Object] {
     cx.list_any(kind.to_owned(), "", "", "").unwrap_or_default()
+}
+
+/// The objects of a kind of the Gateway API, whose CRD may be absent.
+pub(super) fn installed<'f>(cx: &Context<'f>, kind: &str) -> &'f [Object] {
+    let name = format!("{}s.{GATEWAY_API}", kind.to_lowercase());
+    let crd = cx.get_any("CustomResourceDefinition.v1.apiextensions.k8s.io".to_owned(), "", &name).found();
+    crd.map_or(&[], |_| everywhere(cx, &format!("{kind}.{GATEWAY_API}")))
 }
 
 /// The built-in controllers and the nodes may create pods anywhere.
@@ -231,10 +252,9 @@ fn is_served(cx: &Context, object: &Ingress) -> bool {
 }
 
 /// Default backends and rules without a host, which no longer get the requests for another namespace's host.
-fn fallbacks<'f>(cx: &Context<'f>, ingresses: &[&'f Ingress]) -> Found<'f> {
-    let served: Vec<&Ingress> = ingresses.iter().copied().filter(|it| is_served(cx, it)).collect();
+fn fallbacks<'f>(served: &[&'f Ingress]) -> Found<'f> {
     let (mut namespaces, mut whole) = (BTreeMap::<_, BTreeSet<_>>::new(), BTreeSet::new());
-    for object in &served {
+    for object in served {
         for (host, path) in ingress::paths(object).filter(|(host, _)| !host.is_empty()) {
             namespaces.entry(host).or_default().insert(object.namespace());
             if matches!(path.path(), "" | "/" | "/*") && path.path_type() != Some("Exact") {
@@ -256,7 +276,7 @@ fn fallbacks<'f>(cx: &Context<'f>, ingresses: &[&'f Ingress]) -> Found<'f> {
         );
         Some((&**object, suspect("Fallback", summary)))
     };
-    served.into_iter().filter_map(examine).collect()
+    served.iter().copied().filter_map(examine).collect()
 }
 
 fn log_roles<'f>(cx: &Context<'f>) -> Found<'f> {

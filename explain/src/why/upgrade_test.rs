@@ -27,9 +27,17 @@ fn ingress(namespace: &str, name: &str, host: &str, path: &str) -> Object {
 fn check(objects: &[Object], forbidden: &[&str]) -> Report {
     let upgrade = Upgrade {
         node_access: |it| Pod::from_ref(it).spec().host_network().then(|| "hostNetwork".to_owned()),
-        hosts: |it| {
-            ingress::paths(Ingress::from_ref(it)).map(|(host, _)| host.to_owned()).filter(|it| !it.is_empty()).collect()
+        hosts: |it| match it.fields.map("spec") {
+            Some(spec) if it.kind.kind != "Ingress" => {
+                let listeners = spec.list("listeners").iter().filter_map(|each| each.at(&["hostname"])?.as_str());
+                listeners.chain(spec.texts("hostnames")).map(str::to_owned).collect()
+            }
+            _ => {
+                let hosts = ingress::paths(Ingress::from_ref(it)).map(|(host, _)| host.to_owned());
+                hosts.filter(|it| !it.is_empty()).collect()
+            }
         },
+        keeping: |gateways, _, _, _| gateways.iter().copied().filter(|it| it.name() == "private").collect(),
         covers: |_, wildcard, host| wildcard.strip_prefix('*').is_some_and(|suffix| host.ends_with(suffix)),
     };
     let mut rules = |facts: &mut Facts| loop {
@@ -110,4 +118,70 @@ fn policies_roles_and_volumes_are_listed_and_a_failed_read_is_no_all_clear() {
     assert_eq!(listed(&objects), ["i NetworkPolicy", "r LiteralName", "v ReadOnlyVolume"]);
     assert_eq!(check(&objects[..5], &[]).verdict, Verdict::Healthy);
     assert_eq!(check(&objects[..5], &["RoleBinding"]).verdict, Verdict::Unknown);
+}
+
+#[test]
+fn a_host_is_listed_if_its_only_certificate_is_in_another_namespace() {
+    let certificate = |namespace, hosts| {
+        let spec = format!("spec: {{tls: [{{hosts: [{hosts}], secretName: s}}]}}");
+        within(namespace, object("networking.k8s.io/v1 Ingress", "certificate", "", &spec))
+    };
+    for (namespaces, hosts, is_listed) in [
+        (&["infra"][..], "'*.b.test'", true),
+        (&["infra"], "", true),
+        (&["infra"], "'*.c.test'", false),
+        (&["infra", "shop"], "'*.b.test'", false),
+        (&["infra", "kube-system"], "'*.b.test'", false),
+    ] {
+        let mut objects = vec![ingress("shop", "named", "a.b.test", "/")];
+        objects.extend(namespaces.iter().map(|namespace| certificate(namespace, hosts)));
+        assert_eq!(listed(&objects), Vec::from_iter(is_listed.then_some("named SharedCertificate")), "{hosts}");
+    }
+}
+
+fn of_gateway_api(kind: &str, namespace: &str, name: &str, spec: &str) -> Object {
+    within(namespace, object(&format!("gateway.networking.k8s.io/v1 {kind}"), name, "", &format!("spec: {{{spec}}}")))
+}
+
+fn gateway(namespace: &str, name: &str, listener: &str) -> Object {
+    of_gateway_api("Gateway", namespace, name, &format!("gatewayClassName: ours, listeners: [{{{listener}}}]"))
+}
+
+fn listed_with_gateway_api(objects: &[Object]) -> Vec<String> {
+    let crds = ["gateways", "httproutes"].map(|plural| {
+        let name = format!("{plural}.gateway.networking.k8s.io");
+        object("apiextensions.k8s.io/v1 CustomResourceDefinition", &name, "", "")
+    });
+    let class = of_gateway_api("GatewayClass", "", "ours", "controllerName: fairlead.io/ingress");
+    listed(&[&crds[..], &[class], objects].concat())
+}
+
+#[test]
+fn a_route_without_hostnames_is_listed_if_it_gets_another_namespaces_requests() {
+    let (redirect, backend) = ("filters: [{requestRedirect: {scheme: https}}]", "backendRefs: [{name: s}]");
+    for (namespace, rule, port, is_listed) in [
+        ("infra", backend, 443, true),
+        ("ns", redirect, 443, true),
+        ("infra", redirect, 443, false),
+        ("infra", backend, 80, false),
+        ("shop", backend, 443, false),
+        ("kube-system", backend, 443, false),
+    ] {
+        let spec = format!("parentRefs: [{{name: edge, namespace: infra}}], rules: [{{{rule}}}]");
+        let found = listed_with_gateway_api(&[
+            gateway("infra", "edge", "port: 80"),
+            gateway("shop", "own", &format!("port: {port}, hostname: a.test")),
+            of_gateway_api("HTTPRoute", namespace, "rest", &spec),
+        ]);
+        assert_eq!(found, Vec::from_iter(is_listed.then_some("rest Fallback")), "{namespace} {rule} {port}");
+    }
+}
+
+#[test]
+fn a_route_is_listed_if_a_gateway_keeps_its_host_from_it() {
+    for (name, is_listed) in [("private", true), ("open", false)] {
+        let route = of_gateway_api("HTTPRoute", "ns", "own", "hostnames: [a.b.test]");
+        let found = listed_with_gateway_api(&[gateway("shop", name, "hostname: '*.b.test'"), route, binding("tenant")]);
+        assert_eq!(found, Vec::from_iter(is_listed.then_some("own SharedHost")), "{name}");
+    }
 }

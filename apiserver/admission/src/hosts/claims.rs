@@ -7,6 +7,8 @@ use fairlead_api::object::{Object, Value};
 use fairlead_typed::Kind as _;
 use fairlead_typed::networking_v1::{Ingress, IngressRule};
 
+use super::listeners;
+
 const ALIASES: &str = "nginx.ingress.kubernetes.io/server-alias";
 /// cert-manager adds such a path for any host that a tenant names, so it proves nothing.
 const ACME_CHALLENGES: &str = "/.well-known/acme-challenge/";
@@ -53,32 +55,47 @@ fn is_challenge(rule: &IngressRule) -> bool {
     rule.http().is_some_and(|http| http.paths().iter().all(|path| path.path().starts_with(ACME_CHALLENGES)))
 }
 
-fn spec_list<'o>(object: &'o Object, name: &str) -> &'o [Value] {
+fn is_challenge_route(route: &Object) -> bool {
+    let is_challenge = |each: &Value| {
+        each.at(&["path", "value"]).and_then(Value::as_str).is_some_and(|path| path.starts_with(ACME_CHALLENGES))
+    };
+    let has_only_challenges = |rule: &Value| {
+        rule.at(&["matches"])
+            .and_then(Value::as_list)
+            .is_some_and(|all| !all.is_empty() && all.iter().all(is_challenge))
+    };
+    let rules = spec_list(route, "rules");
+    !rules.is_empty() && rules.iter().all(has_only_challenges)
+}
+
+/// Nobody has a whole top-level domain, and an alias may be anything.
+pub(super) fn is_holdable(host: &str) -> bool {
+    let is_wildcard = host.strip_prefix("*.").is_some_and(|domain| domain.contains('.'));
+    !host.is_empty() && (!host.starts_with('*') || is_wildcard)
+}
+
+fn hostnames(route: &Object) -> impl Iterator<Item = String> {
+    let names = spec_list(route, "hostnames").iter().filter_map(Value::as_str);
+    names.filter(|host| is_holdable(host)).map(str::to_owned)
+}
+
+pub(super) fn spec_list<'o>(object: &'o Object, name: &str) -> &'o [Value] {
     object.fields.map("spec").map_or(&[], |spec| spec.list(name))
 }
 
-/// The hosts that belong to the object's namespace because of it.
+/// The hosts that belong to the object's namespace because of it. A Gateway may keep them from a route.
 pub fn held(object: &Object) -> Vec<String> {
-    let mut hosts: Vec<String> = match as_ingress(object) {
+    match as_ingress(object) {
         Some(ingress) => {
             let rules = ingress.spec().rules().iter().filter(|rule| !is_challenge(rule));
-            rules.map(|rule| rule.host().to_owned()).chain(aliases(ingress)).collect()
+            rules.map(|rule| rule.host().to_owned()).chain(aliases(ingress)).filter(|host| is_holdable(host)).collect()
         }
+        None if is_challenge_route(object) => Vec::new(),
         None => {
-            // The wildcard of a listener for all namespaces is there to be divided among them.
-            let listeners = spec_list(object, "listeners").iter().filter_map(|listener| {
-                let is_for_all =
-                    listener.at(&["allowedRoutes", "namespaces", "from"]).and_then(Value::as_str) == Some("All");
-                listener.at(&["hostname"])?.as_str().filter(|host| !(is_for_all && host.starts_with('*')))
-            });
-            let routes = spec_list(object, "hostnames").iter().filter_map(Value::as_str);
-            listeners.chain(routes).map(str::to_owned).collect()
+            let of_listeners = listeners::of(object).filter_map(|listener| listener.held().map(str::to_owned));
+            of_listeners.chain(hostnames(object)).collect()
         }
-    };
-    // Nobody has a whole top-level domain, and an alias may be anything.
-    let is_wildcard = |host: &str| host.strip_prefix("*.").is_some_and(|domain| domain.contains('.'));
-    hosts.retain(|host| !host.is_empty() && (!host.starts_with('*') || is_wildcard(host)));
-    hosts
+    }
 }
 
 fn of_ingress(ingress: &Ingress) -> BTreeSet<Claim> {
@@ -106,7 +123,7 @@ fn of_route(route: &Object) -> BTreeSet<Claim> {
     let matches = spec_list(route, "rules").iter().map(|rule| rule.at(&["matches"]).map(shown).unwrap_or_default());
     let settings = Vec::from_iter(matches.chain(spec_list(route, "parentRefs").iter().map(shown)));
     let claims = |host: String| settings.iter().map(move |setting| (host.clone(), setting.clone()));
-    held(route).into_iter().flat_map(claims).collect()
+    hostnames(route).flat_map(claims).collect()
 }
 
 /// The hosts for which `new` asks for more than `old` did.

@@ -4,6 +4,7 @@
 //! The ingress merges the rules of all namespaces, and cannot know their authors, so this is decided when they are written.
 
 mod claims;
+mod listeners;
 #[cfg(test)]
 mod tests;
 
@@ -18,12 +19,14 @@ use fairlead_typed::Kind as _;
 use fairlead_typed::networking_v1::IngressClass;
 
 pub use self::claims::{covers, held};
+pub use self::listeners::keeping;
 use crate::authz::{Attributes, Authorizer, Decision};
 use crate::objects::Objects;
 use crate::{Operation, Plugin, Review};
 
 const GATEWAY_API: &str = "gateway.networking.k8s.io";
 const CLASSES: GroupResource = GroupResource::of("networking.k8s.io", "ingressclasses");
+const NAMESPACES: GroupResource = GroupResource::of("", "namespaces");
 const INGRESSES: GroupResource = GroupResource::of("networking.k8s.io", "ingresses");
 const GATEWAYS: GroupResource = GroupResource::of(GATEWAY_API, "gateways");
 static JUDGED: [GroupResource; 4] = [
@@ -46,6 +49,28 @@ pub struct HostOwnership {
 struct Holder {
     host: String,
     object: Arc<Object>,
+}
+
+impl Holder {
+    fn is_gateway(&self) -> bool {
+        self.object.kind.kind == "Gateway"
+    }
+
+    fn is_route(&self) -> bool {
+        self.object.kind.kind.ends_with("Route")
+    }
+}
+
+/// What decides which hosts a namespace's routes can gain.
+struct Gateways<'o> {
+    all: Vec<&'o Object>,
+    namespaces: HashMap<&'o str, &'o Object>,
+}
+
+impl Gateways<'_> {
+    fn keeping(&self, namespace: &str, host: &str) -> Vec<&Object> {
+        keeping(&self.all, namespace, self.namespaces.get(namespace).copied(), host)
+    }
 }
 
 /// The controller of each IngressClass.
@@ -78,16 +103,13 @@ impl HostOwnership {
         }
     }
 
-    async fn holders(&self, review: &Review) -> Result<Vec<Holder>, Status> {
-        // A Gateway says itself which namespaces may attach routes to its hosts.
-        let gateways = (review.group_resource() == INGRESSES).then_some(GATEWAYS);
-        let mut holders = Vec::new();
-        for resource in JUDGED.iter().chain(&gateways) {
-            for object in self.list(resource).await? {
-                holders.extend(claims::held(&object).into_iter().map(|host| Holder { host, object: object.clone() }));
-            }
+    /// All Ingresses, routes and Gateways.
+    async fn with_hosts(&self) -> Result<Vec<Arc<Object>>, Status> {
+        let mut objects = Vec::new();
+        for resource in JUDGED.iter().chain(&[GATEWAYS]) {
+            objects.extend(self.list(resource).await?);
         }
-        Ok(holders)
+        Ok(objects)
     }
 
     async fn controllers(&self) -> Result<Controllers, Status> {
@@ -112,16 +134,36 @@ impl Plugin for HostOwnership {
             return Ok(());
         }
         let controllers = self.controllers().await?;
-        let holders = self.holders(review).await?;
+        let objects = self.with_hosts().await?;
+        let all = Vec::from_iter(objects.iter().map(|it| &**it).filter(|it| it.kind.kind == "Gateway"));
+        let namespaces = if all.is_empty() { Vec::new() } else { self.list(&NAMESPACES).await? };
+        let gateways = Gateways { all, namespaces: namespaces.iter().map(|it| (it.name(), &**it)).collect() };
+        let mut holders = Vec::new();
+        for object in &objects {
+            holders.extend(claims::held(object).into_iter().map(|host| Holder { host, object: object.clone() }));
+        }
+        holders.retain(|it| !it.is_route() || gateways.keeping(it.object.namespace(), &it.host).is_empty());
+        let is_route = review.group_resource() != INGRESSES;
         let (own, foreign): (Vec<_>, Vec<_>) = holders.iter().partition(|it| it.object.namespace() == review.namespace);
         for other in foreign.into_iter().filter(|it| controllers.may_share(object, &it.object)) {
-            // A namespace that has an exact name keeps it below another's wildcard.
-            let has =
-                |host: &str| own.iter().any(|it| it.host == host && controllers.may_share(&it.object, &other.object));
+            // A namespace that has an exact name keeps it below another's wildcard. What a Gateway lends to a route is no
+            // right to serve the host past that Gateway.
+            let has = |host: &str| {
+                let mut same = own.iter().filter(|it| it.host == host && !(it.is_route() && other.is_gateway()));
+                same.any(|it| controllers.may_share(&it.object, &other.object))
+            };
+            // A Gateway says itself which namespaces may attach routes to its hosts.
+            let is_lent = |host: &str| {
+                is_route
+                    && other.is_gateway()
+                    && !gateways.keeping(&review.namespace, host).iter().any(|it| std::ptr::eq(*it, &*other.object))
+            };
             let takes = |host: &&str| {
-                *host == other.host
-                    || claims::covers(object, host, &other.host)
-                    || claims::covers(&other.object, &other.host, host) && !has(host)
+                if *host == other.host || claims::covers(object, host, &other.host) {
+                    !is_lent(&other.host)
+                } else {
+                    claims::covers(&other.object, &other.host, host) && !has(host) && !is_lent(host)
+                }
             };
             // A host without a certificate would get this one, and redirects to HTTPS.
             let certifies = |wildcard: &&str| {

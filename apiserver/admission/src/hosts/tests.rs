@@ -105,13 +105,21 @@ async fn of_two_namespaces_with_one_host_each_may_keep_what_it_has() {
     }
 }
 
+fn of_gateway_api(kind: &str, namespace: &str, spec: &str) -> Object {
+    object(&format!(
+        "{{apiVersion: {GATEWAY_API}/v1, kind: {kind}, metadata: {{name: r, namespace: {namespace}}}, spec: {{{spec}}}}}"
+    ))
+}
+
+/// A tenant's new route.
+fn route_review(spec: &str) -> Review {
+    let (resource, resource_group) = ("httproutes".into(), GATEWAY_API.into());
+    let object = Some(of_gateway_api("HTTPRoute", "tenant", spec));
+    Review { resource, resource_group, object, ..review(&ingress("tenant", 2025, ""), None) }
+}
+
 #[tokio::test]
 async fn routes_and_gateways_have_hosts_too() {
-    let of_gateway_api = |kind: &str, namespace: &str, spec: &str| {
-        object(&format!(
-            "{{apiVersion: {GATEWAY_API}/v1, kind: {kind}, metadata: {{name: r, namespace: {namespace}}}, spec: {{{spec}}}}}"
-        ))
-    };
     let route =
         |namespace, host| of_gateway_api("HTTPRoute", namespace, &format!("hostnames: [{host}], rules: [{{}}]"));
     let plugin = plugin(&[&ingress("shop", 2020, "shop.test/")]).await;
@@ -125,14 +133,60 @@ async fn routes_and_gateways_have_hosts_too() {
     for (host, as_ingress, as_route) in [
         ("shop.test", false, false),
         ("bank.test", false, false),
-        ("gate.test", false, true),
-        ("a.b.own.test", false, true),
+        ("gate.test", false, false),
+        ("a.b.own.test", false, false),
         ("a.apps.test", true, true),
     ] {
         let write = review(&ingress("tenant", 2025, &format!("{host}/")), None);
-        assert_eq!(is_admitted(&plugin, write.clone()).await, as_ingress, "{host}");
-        let (resource, resource_group) = ("httproutes".into(), GATEWAY_API.into());
-        let write = Review { resource, resource_group, object: Some(route("tenant", host)), ..write };
+        assert_eq!(is_admitted(&plugin, write).await, as_ingress, "{host}");
+        let write = route_review(&format!("hostnames: [{host}], rules: [{{}}]"));
         assert_eq!(is_admitted(&plugin, write).await, as_route, "{host}");
+    }
+}
+
+#[tokio::test]
+async fn a_route_gains_a_host_only_through_the_listener_that_wins_it() {
+    let listener = |protocol: &str, hostname: &str, from: &str| {
+        format!("{{protocol: {protocol}, hostname: '{hostname}', allowedRoutes: {{namespaces: {{from: {from}}}}}}}")
+    };
+    let team = |name| format!("Selector, selector: {{matchLabels: {{team: {name}}}}}");
+    let (wild, www) = ("*.corp.test", "www.corp.test");
+    for (of_shop, of_infra, host, expected) in [
+        (listener("HTTPS", wild, "Same"), listener("HTTP", "", "All"), www, false),
+        (listener("HTTPS", wild, "Same"), listener("HTTP", wild, "All"), www, false),
+        (listener("HTTPS", www, "Same"), listener("HTTPS", wild, "All"), www, false),
+        (listener("HTTPS", www, "Same"), listener("HTTP", "", "All"), wild, false),
+        (listener("HTTPS", wild, &team("b")), listener("HTTP", "", "All"), www, false),
+        (listener("HTTPS", wild, &team("a")), listener("HTTP", "", "Same"), www, true),
+        (listener("HTTPS", www, "All"), listener("HTTP", wild, "Same"), www, true),
+        (listener("HTTP", wild, "Same"), listener("HTTPS", wild, "All"), www, true),
+    ] {
+        let namespace = "{apiVersion: v1, kind: Namespace, metadata: {name: tenant, labels: {team: a}}}";
+        let plugin = plugin(&[namespace]).await;
+        for (namespace, listener) in [("shop", &of_shop), ("infra", &of_infra)] {
+            let gateway = of_gateway_api("Gateway", namespace, &format!("listeners: [{listener}]"));
+            plugin.objects.create(&GATEWAYS, gateway).await.unwrap();
+        }
+        let write = route_review(&format!("hostnames: ['{host}'], rules: [{{}}]"));
+        assert_eq!(is_admitted(&plugin, write.clone()).await, expected, "{of_shop} {of_infra}");
+        plugin.objects.create(&JUDGED[1], write.object.unwrap()).await.unwrap();
+        let of_tenant = review(&ingress("tenant", 2025, "www.corp.test/"), None);
+        assert!(!is_admitted(&plugin, of_tenant).await, "{of_shop} {of_infra}");
+        if !expected {
+            let of_owner = review(&ingress("shop", 2025, "www.corp.test/"), None);
+            assert!(is_admitted(&plugin, of_owner).await, "{of_shop} {of_infra}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_route_for_a_challenge_is_judged_but_gives_no_host() {
+    let challenge = "{matches: [{path: {value: /.well-known/acme-challenge/x}}]}";
+    for (rules, is_held) in [(challenge.to_owned(), false), (format!("{challenge}, {{}}"), true)] {
+        let plugin = plugin(&[&ingress("shop", 2020, "shop.test/")]).await;
+        let write = route_review(&format!("hostnames: [shop.test], rules: [{rules}]"));
+        assert!(!is_admitted(&plugin, write.clone()).await);
+        plugin.objects.create(&JUDGED[1], write.object.unwrap()).await.unwrap();
+        assert_eq!(is_admitted(&plugin, review(&ingress("shop", 2025, "shop.test/more"), None)).await, !is_held);
     }
 }

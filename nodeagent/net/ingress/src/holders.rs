@@ -10,6 +10,9 @@ use crate::table::{Hosts, Wildcard};
 /// Its rules, default backends and certificates count for all hosts.
 pub(crate) const SYSTEM: &str = "kube-system";
 
+/// cert-manager adds such a path for any host that a tenant names, so it gives no right to the host.
+pub(crate) const ACME_CHALLENGES: &str = "/.well-known/acme-challenge/";
+
 pub(crate) type Namespaces = BTreeSet<String>;
 
 /// The holders of the hosts on one port, or on the ports for HTTP and HTTPS together.
@@ -17,6 +20,8 @@ pub(crate) type Namespaces = BTreeSet<String>;
 pub(crate) struct Holders {
     pub(crate) of_ingresses: Hosts<Namespaces>,
     pub(crate) of_gateways: Hosts<Namespaces>,
+    /// The hostnames of the listeners that give a right to their hosts.
+    pub(crate) listeners: Hosts<String>,
 }
 
 /// Whether a hostname of the Gateway API gives a right to its hosts. As in the apiserver, a whole top-level domain does not.

@@ -115,3 +115,53 @@ async fn a_host_gets_no_certificate_of_another_namespace() {
     proxy.https("team.wild.test", &system, "h2").await;
     proxy.https("shop.wild.test", &own, "h2").await;
 }
+
+#[tokio::test]
+async fn a_route_gains_a_host_only_through_the_listener_that_wins_it() {
+    let cluster = cluster(&format!(
+        "{{name: all, protocol: HTTP, port: {HTTP}, {FOR_ALL}}}, \
+         {{name: wild, protocol: HTTP, port: {HTTP}, hostname: '*.own.test'}}, \
+         {{name: exact, protocol: HTTP, port: {HTTP}, hostname: own.test}}, \
+         {{name: lent, protocol: HTTP, port: {HTTP}, hostname: '*.lent.own.test', {FOR_ALL}}}, \
+         {{name: tls, protocol: HTTPS, port: {HTTPS}, hostname: '*.tls.test', tls: {{certificateRefs: [{{name: missing}}]}}}}"
+    ));
+    let _backends = futures::future::join_all(["shop/a", "tenant/t"].map(|name| cluster.service(name))).await;
+    cluster.route("app", "sectionName: wild", &format!("rules: [{{{}}}]", to("a")));
+    cluster.api_route("tenant/named", "www.own.test, own.test, www.tls.test, a.lent.own.test", "t");
+    cluster.ingress("tenant/all", &rules(&[" Prefix / t"]));
+    let mut client = cluster.start("n", |_| ()).http().await;
+    client.until("a.lent.own.test/api", "t").await;
+    let cases = [
+        ("www.own.test/api", "a"),
+        ("own.test/login", "404"),
+        ("www.tls.test/login", "404"),
+        ("a.lent.own.test/login", "t"),
+    ];
+    expect(&mut client, &cases).await;
+}
+
+#[tokio::test]
+async fn a_route_for_a_challenge_gains_no_host() {
+    let cluster = cluster(&format!("{{name: all, protocol: HTTP, port: {HTTP}, {FOR_ALL}}}"));
+    let _backends = futures::future::join_all(["team/a", "tenant/t"].map(|name| cluster.service(name))).await;
+    cluster.ingress("team/api", &rules(&["team.test Prefix /api a"]));
+    let rule = format!("{{matches: [{{path: {{value: /.well-known/acme-challenge/x}}}}], {}}}", to("t"));
+    cluster.route("tenant/solver", "", &format!("hostnames: [team.test], rules: [{rule}]"));
+    cluster.route("tenant/all", "", &format!("rules: [{{{}}}]", to("t")));
+    let mut client = cluster.start("n", |_| ()).http().await;
+    client.until("team.test/.well-known/acme-challenge/x", "t").await;
+    expect(&mut client, &[("team.test/login", "404"), ("team.test/api", "a")]).await;
+}
+
+#[tokio::test]
+async fn a_gateway_s_own_redirect_to_https_counts_for_all_hosts() {
+    let cluster = cluster(&format!("{{name: all, protocol: HTTP, port: {HTTP}, {FOR_ALL}}}"));
+    cluster.ingress("team/api", &rules(&["team.test Prefix /api a"]));
+    for (name, path, more) in [("own", "a", ""), ("away", "b", "hostname: x.test"), ("tenant/guest", "c", "")] {
+        let filter = format!("{{type: RequestRedirect, requestRedirect: {{scheme: https, {more}}}}}");
+        cluster.route(name, "", &format!("rules: [{{matches: [{{path: {{value: /{path}}}}}], filters: [{filter}]}}]"));
+    }
+    let mut client = cluster.start("n", |_| ()).http().await;
+    client.until("free.test/c", "302").await;
+    expect(&mut client, &[("team.test/a", "302"), ("team.test/b", "404"), ("team.test/c", "404")]).await;
+}

@@ -14,15 +14,13 @@ use http::StatusCode;
 use crate::annotations::{self, Meaning};
 use crate::backend::{Backend, PortName};
 use crate::config::{CLASS, CONTROLLER, Config};
-use crate::holders::{Namespaces, SYSTEM};
+use crate::holders::{ACME_CHALLENGES, Namespaces, SYSTEM};
 use crate::locations::{self, Dialect, Location, PathType};
 use crate::nginx::{self, Settings};
 use crate::plan::Compiler;
 use crate::status::{Situation, Update};
 use crate::table::{Action, Ingresses, Matcher, Rule, Site, Table, Target};
 
-/// Paths of an Ingress that begin like this need neither a password nor HTTPS.
-const ACME_CHALLENGES: &str = "/.well-known/acme-challenge/";
 /// The class that k3s comes with.
 const K3S_CLASS: &str = "traefik";
 
@@ -127,6 +125,7 @@ impl<'a> Annotated<'a> {
         if let Some(policy) = &mut policy {
             policy.rewrite.take_if(|target| path.is_none_or(|path| path == target.text()));
             policy.affinity.iter_mut().for_each(|affinity| affinity.default_path_to(path.unwrap_or("/")));
+            // A challenge needs neither a password nor HTTPS.
             if path.is_some_and(|path| path.starts_with(ACME_CHALLENGES)) {
                 (policy.basic, policy.external, policy.rewrite, needs_tls) = (None, None, None, false);
             }

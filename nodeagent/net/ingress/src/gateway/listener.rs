@@ -10,9 +10,9 @@ use super::objects::{Address, GatewaySpec, ListenerSpec, Parsed, RouteKind};
 use super::status::Condition;
 use super::{GROUP, Grants};
 use crate::certificate::Identity;
-use crate::holders::is_holdable;
+use crate::holders::{Holders, is_holdable};
 use crate::plan::Compiler;
-use crate::table::{Mode, Table};
+use crate::table::{Mode, Table, Wildcard};
 
 pub(super) struct Gateway {
     pub(super) object: Arc<Object>,
@@ -45,14 +45,29 @@ impl Listener {
         let is_shared = allowed_routes.namespaces.from == "All" && hostname.starts_with('*');
         (is_holdable(hostname) && !is_shared).then_some(hostname)
     }
+
+    /// Whether its routes can gain `host`, which it matches: no listener that has the host is more specific. With the same
+    /// hostname, a wildcard for all namespaces yields only if it is for plain HTTP. The apiserver applies the same rule.
+    fn wins(&self, holders: &Holders, host: &str) -> bool {
+        let own = &self.spec.hostname;
+        holders.listeners.named(host, Wildcard::AnyLabels).next().is_none_or(|rival| match rival == own {
+            true => self.held().is_some() || self.spec.protocol != "HTTP",
+            false => rival.strip_prefix('*').is_some_and(|suffix| own.ends_with(suffix)),
+        })
+    }
 }
 
 impl Gateway {
-    /// Records that a hostname on a listener's port belongs to `namespace`, and to this Gateway's. The listener need not be served.
+    /// Records that a hostname belongs to `namespace`, and to this Gateway's, if the listener wins it. The listener need not be
+    /// served.
     pub(super) fn hold(&self, compiler: &mut Compiler<'_>, listener: &Listener, hostname: &str, namespace: &str) {
-        if let Some(port) = self.placement.local_port(listener.spec.port) {
-            let namespaces = [namespace, self.object.namespace()].map(str::to_owned);
-            compiler.holders(port).of_gateways.entry(hostname).extend(namespaces);
+        let Some(port) = self.placement.local_port(listener.spec.port) else { return };
+        let holders = compiler.holders(port);
+        if listener.held() == Some(hostname) {
+            hostname.clone_into(holders.listeners.entry(hostname));
+        }
+        if listener.wins(holders, hostname) {
+            holders.of_gateways.entry(hostname).extend([namespace, self.object.namespace()].map(str::to_owned));
         }
     }
 }

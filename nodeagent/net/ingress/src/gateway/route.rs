@@ -11,20 +11,45 @@ use fairlead_typed::Kind;
 use fairlead_typed::core_v1::Namespace;
 
 use super::listener::{Gateway, Listener};
-use super::objects::{Parsed, Reference, RouteKind, RouteSpec};
+use super::objects::{FilterSpec, Parsed, Reference, RouteKind, RouteSpec, RuleSpec};
 use super::status::{Condition, Outcome};
 use super::{GROUP, Grants, rule};
-use crate::holders::is_holdable;
+use crate::holders::{ACME_CHALLENGES, is_holdable};
 use crate::plan::Compiler;
 use crate::table::{Mode, RouteRule};
 
 /// A route's conditions for one of its parent references.
 pub(super) type Parent = (Reference, Vec<Condition>);
 
-/// Whether some host matches both patterns.
+/// The pattern for the hosts that match both, if there are any.
+fn intersection<'h>(first: &'h str, second: &'h str) -> Option<&'h str> {
+    let covers = |wide: &str, narrow: &str| {
+        wide.is_empty() || wide == narrow || wide.strip_prefix('*').is_some_and(|suffix| narrow.ends_with(suffix))
+    };
+    covers(first, second).then_some(second).or(covers(second, first).then_some(first))
+}
+
 fn overlap(first: &str, second: &str) -> bool {
-    let covers = |wide: &str, narrow: &str| wide.strip_prefix('*').is_some_and(|suffix| narrow.ends_with(suffix));
-    first.is_empty() || second.is_empty() || first == second || covers(first, second) || covers(second, first)
+    intersection(first, second).is_some()
+}
+
+fn has_only(route: &RouteSpec, is_such: impl Fn(&RuleSpec) -> bool) -> bool {
+    route.rules.as_ref().is_some_and(|rules| !rules.is_empty() && rules.iter().all(is_such))
+}
+
+fn is_challenge(rule: &RuleSpec) -> bool {
+    !rule.matches.is_empty() && rule.matches.iter().all(|each| each.path.value.starts_with(ACME_CHALLENGES))
+}
+
+/// Whether it only sends clients to the same URL with HTTPS, which shows a request to nobody.
+fn is_redirect_to_https(rule: &RuleSpec) -> bool {
+    let [FilterSpec { kind, request_redirect: to, .. }] = rule.filters.as_slice() else { return false };
+    rule.backend_refs.is_empty()
+        && kind == "RequestRedirect"
+        && to.scheme.as_deref() == Some("https")
+        && to.hostname.is_none()
+        && to.path.is_none()
+        && to.port.is_none_or(|port| port == 443)
 }
 
 fn allows(gateway: &Gateway, listener: &Listener, namespace: &str, namespaces: &Lister<Namespace>) -> bool {
@@ -119,13 +144,15 @@ pub(super) fn attach(
     }
     let namespace: Arc<str> = route.object.namespace().into();
     for &(gateway, listener) in &attached {
+        let is_for_all_hosts =
+            *gateways[gateway].object.namespace() == *namespace && has_only(&route.spec, is_redirect_to_https);
         let listener = &mut gateways[gateway].listeners[listener];
         listener.attached_routes += usize::from(compiled.has_valid_rule);
         if let Some(table) = listener.local_port.and_then(|port| compiler.plan.tables.get_mut(&port)) {
             let terminated = (listener.mode == Mode::Terminate).then(|| compile(Mode::Terminate));
             let rules = &mut table.listeners.entry(&listener.spec.hostname).rules;
             for hostname in hostnames.iter().filter(|name| overlap(name, &listener.spec.hostname)) {
-                let guest = (!is_holdable(hostname)).then(|| namespace.clone());
+                let guest = (!is_holdable(hostname) && !is_for_all_hosts).then(|| namespace.clone());
                 let own = terminated.as_ref().unwrap_or(&compiled).rules.iter();
                 rules.entry(hostname).extend(own.map(|rule| RouteRule { rule: rule.clone(), guest: guest.clone() }));
             }
@@ -133,9 +160,12 @@ pub(super) fn attach(
     }
     for (gateway, listener) in attached {
         let (gateway, listener) = (&gateways[gateway], &gateways[gateway].listeners[listener]);
-        let names = hostnames.iter().filter(|name| overlap(name, &listener.spec.hostname));
-        // A route without a hostname of its own has its listener's.
-        for hostname in names.filter_map(|name| if is_holdable(name) { Some(name.as_str()) } else { listener.held() }) {
+        let gained = hostnames.iter().filter_map(|name| {
+            let common = intersection(name, &listener.spec.hostname)?;
+            // A route without a hostname of its own has its listener's.
+            if is_holdable(name) { (!has_only(&route.spec, is_challenge)).then_some(common) } else { listener.held() }
+        });
+        for hostname in gained {
             gateway.hold(compiler, listener, hostname, &namespace);
         }
     }
