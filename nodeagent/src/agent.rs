@@ -25,7 +25,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::certificate::Rejections;
 use crate::certificate::client::Identity;
-use crate::certificate::machine_key;
 use crate::certificate::serving::Serving;
 use crate::clients::Clients;
 use crate::config::{Rate, RuntimeChoice};
@@ -482,7 +481,7 @@ fn inspect(config: &Config, name: &str, cgroups: Option<&Cgroups>) -> Result<Arc
     };
     let mut settings = config.node.clone();
     if config.identity.as_ref().is_some_and(|identity| identity.has_machine_key) {
-        settings.key_id = Some(machine_key::id(&config.cert_dir)?);
+        settings.key_dir = Some(config.cert_dir.clone());
     }
     Profile::new(settings, machine, addresses, &config.eviction).map(Arc::new)
 }

@@ -1,6 +1,6 @@
 //! The record of a Node's deletion, on every way by which a Node is removed.
 
-use fairlead_typed::well_known::{NodeDeletion, SETTINGS};
+use fairlead_typed::well_known::{NODE_KEY, NodeDeletion, SETTINGS};
 
 use crate::endpoints::testing::Server;
 
@@ -67,5 +67,18 @@ async fn a_dry_run_a_refusal_and_a_cluster_without_servers_leave_no_record() {
         register(&server, "").await;
         assert_eq!(server.send(&format!("DELETE {NODES}/a{query}"), &[], "").await.code, code, "{query}");
         assert_eq!(record(&server).await, None, "{query}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_record_lists_the_named_and_the_admitted_keys_of_all_deletions() {
+    let (server, [a, b, c]) = (launched().await, ["a", "b", "c"].map(|digit| digit.repeat(64)));
+    for (named, expected) in [(a.as_str(), a.clone()), (&c, format!("{c} {b} {a}")), ("no key", format!("{b} {c} {a}"))]
+    {
+        register(&server, &format!("annotations: {{{NODE_KEY}: {named}}}")).await;
+        assert_eq!(server.send(&format!("DELETE {NODES}/a"), &[], "").await.code, 200);
+        assert_eq!(record(&server).await.unwrap()["metadata"]["annotations"][NODE_KEY], expected);
+        patch(&server, &format!("{MAPS}/{}", NodeDeletion::name("a")), &format!(r#"{{"data": {{"key": "{b}"}}}}"#))
+            .await;
     }
 }

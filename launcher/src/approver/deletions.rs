@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use fairlead_client::rest::{self, Client, DeleteOptions, ListOptions, Selection};
 use fairlead_client::typed::Api;
+use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::ConfigMap;
-use fairlead_typed::well_known::NodeDeletion;
+use fairlead_typed::well_known::{NODE_KEY, NodeDeletion};
 
 use crate::error::{During as _, repeat};
 use crate::objects::SYSTEM;
@@ -21,6 +22,11 @@ fn records(client: &Client) -> Api<ConfigMap> {
 
 pub(super) async fn read(client: &Client, node: &str) -> Result<Option<ConfigMap>, rest::Error> {
     records(client).get(&NodeDeletion::name(node)).await
+}
+
+/// Whether the key belonged to a Node of this name that was deleted.
+pub(super) fn revokes(record: &ConfigMap, key: &str) -> bool {
+    record.annotation(NODE_KEY).is_some_and(|keys| keys.split_whitespace().any(|each| each == key))
 }
 
 /// Lets the certificates of `key` register the Node again.

@@ -1,18 +1,18 @@
 //! Approves a client certificate for a holder of the agents' token, if the name is free or the request comes from that Node's machine.
 //!
-//! Any other request stays pending, for an administrator to decide.
+//! A request for a key that a deletion has revoked is denied. Any other request stays pending, for an administrator to decide.
 
 use fairlead_client::rest::{self, Client, DeleteOptions};
 use fairlead_client::typed::Api;
 use fairlead_nodeagent::key_id;
 use fairlead_typed::Kind as _;
 use fairlead_typed::certificates_v1::CertificateSigningRequest;
-use fairlead_typed::core_v1::{Node, Secret};
+use fairlead_typed::core_v1::{ConfigMap, Node, Secret};
 use fairlead_typed::rbac_v1::ClusterRoleBinding;
 use fairlead_typed::well_known::{NODE_KEY, NodeDeletion};
 use x509_parser::prelude::{FromDer as _, X509CertificationRequest};
 
-use super::deletions;
+use super::{Verdict, deletions};
 use crate::error::{During as _, Result};
 use crate::objects::{AGENTS, SYSTEM};
 
@@ -36,18 +36,26 @@ fn requested(request: &CertificateSigningRequest) -> Option<(String, String)> {
     is_name.then(|| (name.to_owned(), key_id(info.subject_pki.raw)))
 }
 
-fn verdict(node: Option<&Node>, key: &str) -> Option<&'static str> {
-    match node {
-        None => Some("No Node has this name."),
-        Some(node) => (node.annotation(NODE_KEY) == Some(key)).then_some("It is for the key that the Node names."),
+/// `record` is that of a deletion that is in effect.
+fn verdict(node: Option<&Node>, record: Option<&ConfigMap>, key: &str) -> Option<Verdict> {
+    let is_revoked = |key| record.is_some_and(|record| deletions::revokes(record, key));
+    if is_revoked(key) {
+        return Some(Verdict::KeyRevoked);
     }
+    let Some(node) = node else { return Some(Verdict::Approved("No Node has this name.")) };
+    if let Some(named) = node.annotation(NODE_KEY).filter(|named| !is_revoked(named)) {
+        return (named == key).then_some(Verdict::Approved("It is for the key that the Node names."));
+    }
+    // The Node was created again without a machine's admission.
+    let is_free = NodeDeletion::read(record?).key.is_none_or(|admitted| admitted == key);
+    is_free.then_some(Verdict::Approved("No other machine has been admitted since the Node's deletion."))
 }
 
-/// Why the request may be approved, if it is one of an agent's token.
+/// Decides a request of an agent's token, unless it is to stay pending.
 pub(super) async fn review(
     client: &Client,
     request: &CertificateSigningRequest,
-) -> std::result::Result<Option<&'static str>, rest::Error> {
+) -> std::result::Result<Option<Verdict>, rest::Error> {
     let Some((name, key)) = requested(request) else { return Ok(None) };
     // A pending request must not outlive its token.
     if let Some(id) = request.spec().username().strip_prefix("system:bootstrap:")
@@ -57,11 +65,8 @@ pub(super) async fn review(
     }
     let (node, record) = (Api::<Node>::new(client).get(&name).await?, deletions::read(client, &name).await?);
     let record = record.filter(|record| NodeDeletion::read(record).is_in_effect(node.as_ref()));
-    let is_vacant = record.as_ref().is_some_and(|record| NodeDeletion::read(record).key.is_none());
-    // A Node that was created again without a machine's admission holds its name only by naming a key.
-    let node = node.filter(|node| !is_vacant || node.annotation(NODE_KEY).is_some());
-    let verdict = verdict(node.as_ref(), &key);
-    if let Some(record) = record.filter(|_| verdict.is_some()) {
+    let verdict = verdict(node.as_ref(), record.as_ref(), &key);
+    if let (Some(record), Some(Verdict::Approved(_))) = (record, verdict) {
         deletions::admit(client, record, key).await?;
     }
     Ok(verdict)
@@ -107,8 +112,31 @@ mod tests {
             let pem = parameters.serialize_request(key).unwrap().pem().unwrap();
             let spec = CertificateSigningRequestSpec::default().with_request(pem.as_bytes()).with_signer_name(signer);
             let request = CertificateSigningRequest::named("", "r").with_spec(spec.with_groups([group]));
-            let is_approved = requested(&request).is_some_and(|(_, key)| verdict(node, &key).is_some());
+            let is_approved = requested(&request).is_some_and(|(_, key)| verdict(node, None, &key).is_some());
             assert_eq!(is_approved, expected, "{signer} {group} {user}");
+        }
+    }
+
+    #[test]
+    fn a_revoked_key_is_not_admitted_again_and_holds_no_name() {
+        let [copy, taken] = ["old", "other"].map(|key| {
+            let mut node = Node::named("", "a");
+            node.meta_mut().annotations_mut().insert(NODE_KEY, key);
+            node
+        });
+        for (node, admitted, is_free) in [
+            (None, None, true),
+            (Some(&copy), None, true),
+            (Some(&copy), Some("new"), true),
+            (Some(&copy), Some("other"), false),
+            (Some(&taken), None, false),
+        ] {
+            let mut record = ConfigMap::default();
+            record.meta_mut().annotations_mut().insert(NODE_KEY, "old older");
+            NodeDeletion { key: admitted.map(str::to_owned), ..NodeDeletion::default() }.write(&mut record);
+            let [old, older, new] = ["old", "older", "new"].map(|key| verdict(node, Some(&record), key));
+            assert_eq!([old, older], [Some(Verdict::KeyRevoked); 2]);
+            assert_eq!(new.map(|new| new != Verdict::KeyRevoked), is_free.then_some(true), "{node:?} {admitted:?}");
         }
     }
 }

@@ -19,6 +19,13 @@ use crate::error::retry;
 /// Pending requests are checked again at this interval.
 const RESYNC: Duration = Duration::from_secs(15);
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    /// With the reason.
+    Approved(&'static str),
+    KeyRevoked,
+}
+
 /// Never returns. `lifetime` is that of the certificates.
 pub(crate) async fn run(client: &Client, lifetime: Duration) {
     let informer = Informer::new(&Api::<CertificateSigningRequest>::new(client), InformerOptions::default());
@@ -46,11 +53,14 @@ pub(crate) async fn run(client: &Client, lifetime: Duration) {
 }
 
 async fn review(client: &Client, request: &CertificateSigningRequest) -> Result<(), rest::Error> {
-    let Some(message) = serving::review(client, request).await?.or(joining::review(client, request).await?) else {
-        return Ok(());
+    let serving = serving::review(client, request).await?.map(Verdict::Approved);
+    let (type_, reason, message) = match serving.or(joining::review(client, request).await?) {
+        Some(Verdict::Approved(message)) => ("Approved", "AutoApproved", message),
+        Some(Verdict::KeyRevoked) => ("Denied", "KeyRevoked", "This key was revoked when its Node was deleted."),
+        None => return Ok(()),
     };
-    let condition = CertificateSigningRequestCondition::default().with_type("Approved").with_status("True");
-    let mut approved = request.clone();
-    approved.status_mut().set_condition(condition.with_reason("AutoApproved").with_message(message));
-    Api::new(client).subresource("approval").update(&approved).await.map(drop)
+    let condition = CertificateSigningRequestCondition::default().with_type(type_).with_status("True");
+    let mut decided = request.clone();
+    decided.status_mut().set_condition(condition.with_reason(reason).with_message(message));
+    Api::new(client).subresource("approval").update(&decided).await.map(drop)
 }

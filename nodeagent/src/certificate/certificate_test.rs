@@ -4,8 +4,11 @@ use std::time::Duration;
 
 use fairlead_api::status::Status;
 use fairlead_client::rest::Login;
-use fairlead_typed::certificates_v1::CertificateSigningRequest;
+use fairlead_typed::certificates_v1::{CertificateSigningRequest, CertificateSigningRequestCondition};
 use fairlead_typed::core_v1::Node;
+
+use fairlead_typed::Kind as _;
+use fairlead_typed::well_known::NODE_KEY;
 
 use super::store::Store;
 use crate::agent_test::Bench;
@@ -162,4 +165,61 @@ async fn files_that_may_hold_a_key_are_copied_before_they_are_replaced() {
     for name in files {
         assert_eq!(std::fs::read_to_string(bench.path(&format!("{name}.replaced-1"))).expect(name), name);
     }
+}
+
+/// Signs the one pending request, which must be for this key.
+async fn sign_for(bench: &Bench, key: &str) {
+    let [request] = &pending(bench)[..] else { panic!("{:?}", pending(bench)) };
+    let key = rcgen::KeyPair::from_pem(key).unwrap();
+    let (asked, public) = (fairlead_tls::pem::blocks(&request.spec().request()), key.public_key_raw());
+    assert!(asked[0].bytes.windows(public.len()).any(|bytes| bytes == public), "it is for another key");
+    let pem = rcgen::CertificateParams::default().self_signed(&key).unwrap().pem();
+    let set = |request: &mut CertificateSigningRequest| request.status_mut().set_certificate(pem.as_bytes());
+    bench.cluster.edit_status(request.name(), set);
+    bench.cluster.advance(5).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_machine_uses_a_key_again_only_while_its_node_names_it() {
+    let bench = bench();
+    let _agent = bench.start("--bootstrap-kubeconfig=DIR/bootstrap --node-owner=m").await;
+    let stored = || std::fs::read_to_string(bench.path("root/pki/machine.key")).unwrap();
+    let named = || bench.cluster.get::<Node>("n").annotation(NODE_KEY).map(str::to_owned);
+    let reject = async |words| {
+        bench.cluster.respond(words, Some(Status::unauthorized().to_object()));
+        bench.cluster.advance(11).await;
+        bench.cluster.respond(words, None);
+    };
+    let mut keys = vec![stored()];
+    sign_for(&bench, &keys[0]).await;
+    let first = named().unwrap();
+
+    // The second deletion is within a minute of the first.
+    for _ in 0..2 {
+        bench.cluster.delete::<Node>("n");
+        bench.cluster.respond("POST /nodes", Some(Status::unauthorized().to_object()));
+        bench.cluster.advance(2).await;
+        assert!(!keys.contains(&stored()));
+        keys.push(stored());
+        sign_for(&bench, &stored()).await;
+        bench.cluster.respond("POST /nodes", None);
+        bench.cluster.advance(5).await;
+        assert_eq!(named(), crate::stored_key_id(&bench.path("root/pki")));
+    }
+
+    // A restore brings the first Node back.
+    bench.cluster.edit::<Node>("n", |node| node.meta_mut().annotations_mut().insert(NODE_KEY, first.as_str()));
+    reject("/leases").await;
+    sign_for(&bench, &keys[0]).await;
+    assert_eq!(stored(), keys[0]);
+
+    // The Node names a revoked key.
+    bench.cluster.advance(60).await;
+    reject("/leases").await;
+    let denied = CertificateSigningRequestCondition::default().with_type("Denied").with_status("True");
+    let deny = |request: &mut CertificateSigningRequest| request.status_mut().set_condition(denied);
+    bench.cluster.overwrite(pending(&bench)[0].name(), deny);
+    bench.cluster.advance(1).await;
+    assert!(!keys.contains(&stored()));
+    sign_for(&bench, &stored()).await;
 }

@@ -7,6 +7,10 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fairlead_balancer::Failover;
 use fairlead_client::clock::Clock;
 use fairlead_client::rest::{self, Client, Login, Source, chain};
+use fairlead_client::typed::Api;
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::Node;
+use fairlead_typed::well_known::NODE_KEY;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -16,7 +20,7 @@ use super::store::{Pair, Store};
 use super::{Rejections, machine_key};
 use crate::files;
 
-/// A rejected certificate is replaced at most this often, because the next one may be rejected too.
+/// A rejected certificate is replaced at most this often, because the next one may be rejected too. A registration shows that it is not.
 const REPLACEMENT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Builds a client from a kubeconfig's content.
@@ -54,7 +58,7 @@ pub(crate) struct Identity {
     store: Option<Store>,
     /// Chooses the server, if the kubeconfig has a list of them beside it.
     failover: Option<Failover>,
-    machine_key: Option<rcgen::KeyPair>,
+    cert_dir: PathBuf,
 }
 
 fn read_kubeconfig(path: &Path) -> Result<rest::Config, String> {
@@ -90,7 +94,7 @@ impl Identity {
             (existing, None) => (existing?, false),
         };
         let (failover, settings) = (Failover::beside(&settings.kubeconfig)?, settings.clone());
-        let machine_key = settings.has_machine_key.then(|| machine_key::load_or_create(cert_dir)).transpose()?;
+        settings.has_machine_key.then(|| machine_key::load_or_create(cert_dir)).transpose()?;
         Ok(Identity {
             settings,
             node: node.to_owned(),
@@ -99,7 +103,7 @@ impl Identity {
             must_write_kubeconfig,
             store,
             failover,
-            machine_key,
+            cert_dir: cert_dir.to_owned(),
         })
     }
 
@@ -174,7 +178,7 @@ impl Identity {
                 joined.send_replace(true);
                 let fraction = if self.settings.rotate { super::rotation_point(chance) } else { 1.0 };
                 let rejected = async {
-                    tokio::time::sleep_until(next_replacement).await;
+                    drop(tokio::time::timeout_at(next_replacement, rejections.registered.notified()).await);
                     rejections.rejected.notified().await;
                 };
                 tokio::select! {
@@ -217,11 +221,47 @@ impl Identity {
             (None, None) => read_kubeconfig(&self.settings.kubeconfig)?,
         };
         let client = connect(self.balanced(config))?;
-        let key = self.machine_key.as_ref();
-        let time_left = current.map_or(Duration::MAX, |pair| pair.time_until(1.0, now));
-        let obtained =
-            tokio::time::timeout(time_left, obtain(&client, store, &self.node, Purpose::Client, key, self.clock));
-        obtained.await.map_err(|_| "the certificate expired before the next one was signed".to_owned())?
+        let Some(current) = current else { return self.join(&client, store).await };
+        let key = self.settings.has_machine_key.then(|| machine_key::load_or_create(&self.cert_dir)).transpose()?;
+        let obtained = obtain(&client, store, &self.node, Purpose::Client, key.as_ref(), self.clock);
+        let obtained = tokio::time::timeout(current.time_until(1.0, now), obtained).await;
+        Ok(obtained.map_err(|_| "the certificate expired before the next one was signed".to_owned())??)
+    }
+
+    /// Requests a certificate without one. A key is used again only while the Node names it.
+    async fn join(&self, client: &Client, store: &Store) -> Result<Pair, String> {
+        let request = async |key: Option<rcgen::KeyPair>| {
+            obtain(client, store, &self.node, Purpose::Client, key.as_ref(), self.clock).await
+        };
+        if !self.settings.has_machine_key {
+            return Ok(request(None).await?);
+        }
+        let unused = || machine_key::unused(&self.cert_dir).map(Some);
+        let pair = match self.named_key(client, store).await? {
+            Some(key) => match request(Some(key)).await {
+                // The Node may be a copy of a deleted one.
+                Err(failure) if failure.is_denied => request(unused()?).await?,
+                obtained => obtained?,
+            },
+            None => request(unused()?).await?,
+        };
+        machine_key::load_or_create(&self.cert_dir).map(|_| pair)
+    }
+
+    /// The key that the Node names, if this machine has had a certificate for it.
+    async fn named_key(&self, client: &Client, store: &Store) -> Result<Option<rcgen::KeyPair>, String> {
+        if store.paths()?.is_empty() {
+            return Ok(None);
+        }
+        let node = match Api::<Node>::new(client).get(&self.node).await {
+            // A token of another distribution may lack the right.
+            Err(error) if error.status().is_some_and(|status| status.code == 403) => {
+                return machine_key::load_or_create(&self.cert_dir).map(Some);
+            }
+            read => read.map_err(|error| format!("cannot read the Node: {}", chain(&error)))?,
+        };
+        let named = node.as_ref().and_then(|node| node.annotation(NODE_KEY));
+        named.map_or(Ok(None), |id| machine_key::find_certified(&self.cert_dir, id))
     }
 
     fn write_kubeconfig(&self, store: &Store) -> Result<(), String> {

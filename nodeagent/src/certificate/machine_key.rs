@@ -1,5 +1,7 @@
 //! The key of all client certificates of a machine that has `--node-owner`. Its Node names it, so neither a request nor a certificate
 //! of another holder of the bootstrap token passes for this machine's.
+//!
+//! The key lasts as long as the Node does. It may have leaked, so the machine joins with a new one after the Node's deletion.
 
 use std::path::Path;
 
@@ -34,18 +36,37 @@ pub(super) fn load_or_create(cert_dir: &Path) -> Result<KeyPair, String> {
         (Some(stored), None) => return Ok(stored),
         (Some(stored), Some(current)) if stored.der_bytes() == current.der_bytes() => return Ok(stored),
         (_, Some(current)) => current,
-        (None, None) => fairlead_tls::generate_key().map_err(|error| format!("cannot generate a key: {error}"))?,
+        (None, None) => return generate(cert_dir),
     };
     files::write_private(&path, key.serialize_pem().as_bytes())?;
     Ok(key)
 }
 
+fn generate(cert_dir: &Path) -> Result<KeyPair, String> {
+    let key = fairlead_tls::generate_key().map_err(|error| format!("cannot generate a key: {error}"))?;
+    files::write_private(&cert_dir.join(FILE), key.serialize_pem().as_bytes())?;
+    Ok(key)
+}
+
+/// Finds a key among those of this machine's certificates, also earlier ones, because a restored Node may name one of these.
+pub(super) fn find_certified(cert_dir: &Path, id: &str) -> Result<Option<KeyPair>, String> {
+    for path in Store::new(cert_dir, "kubelet-client").paths()? {
+        if let Some(key) = read(&path)?.filter(|key| key_id(&key.subject_public_key_info()) == id) {
+            return Ok(Some(key));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the stored key if it has had no certificate yet, and otherwise replaces it.
+pub(super) fn unused(cert_dir: &Path) -> Result<KeyPair, String> {
+    match read(&cert_dir.join(FILE))? {
+        Some(key) if find_certified(cert_dir, &key_id(&key.subject_public_key_info()))?.is_none() => Ok(key),
+        _ => generate(cert_dir),
+    }
+}
+
 /// The value of [`fairlead_typed::well_known::NODE_KEY`] for the agent with this `--cert-dir`, once it has a key.
 pub fn stored_key_id(cert_dir: &Path) -> Option<String> {
     read(&cert_dir.join(FILE)).ok()?.map(|key| key_id(&key.subject_public_key_info()))
-}
-
-/// The value of [`fairlead_typed::well_known::NODE_KEY`].
-pub(crate) fn id(cert_dir: &Path) -> Result<String, String> {
-    load_or_create(cert_dir).map(|key| key_id(&key.subject_public_key_info()))
 }

@@ -28,9 +28,14 @@ pub(crate) struct Rejections {
     rejected: Notify,
     /// A rejected certificate has been replaced. The serving certificate probably has the same fault.
     replaced: Notify,
+    registered: Notify,
 }
 
 impl Rejections {
+    pub(crate) fn note_registration(&self) {
+        self.registered.notify_waiters();
+    }
+
     pub(crate) fn note(&self, error: &rest::Error) {
         if error.status().is_some_and(|status| status.code == 401) {
             self.rejected.notify_waiters();

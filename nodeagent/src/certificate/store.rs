@@ -57,6 +57,16 @@ impl Store {
         self.directory.join(format!("{}-current.pem", self.prefix))
     }
 
+    /// The files of all pairs that have been saved.
+    pub(super) fn paths(&self) -> Result<Vec<PathBuf>, String> {
+        let names = std::fs::read_dir(&self.directory)
+            .and_then(|entries| entries.map(|entry| Ok(entry?.file_name())).collect::<Result<Vec<_>, _>>())
+            .map_err(|error| format!("cannot list {}: {error}", self.directory.display()))?;
+        let names = names.iter().filter_map(|name| name.to_str()).filter(|name| name.starts_with(self.prefix));
+        let paths = names.map(|name| self.directory.join(name));
+        Ok(paths.filter(|path| path.extension().is_some_and(|extension| extension == "pem")).collect())
+    }
+
     /// The current pair, unless it is missing, damaged or expired.
     pub(super) fn load(&self, now: Instant) -> Option<Pair> {
         Pair::parse(std::fs::read(self.current_path()).ok()?).ok().filter(|pair| pair.is_valid(now))

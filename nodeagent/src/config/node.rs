@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use fairlead_api::selector::label_words::{key_problems, value_problems};
@@ -31,8 +32,8 @@ const LABEL_DOMAINS: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"]
 pub(crate) struct NodeSettings {
     pub(crate) register: bool,
     pub(crate) owner: Option<String>,
-    /// The ID of the machine's key, once that is read.
-    pub(crate) key_id: Option<String>,
+    /// The directory of the machine's key, which may change while the agent runs.
+    pub(crate) key_dir: Option<PathBuf>,
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) taints: Vec<Taint>,
     pub(crate) provider_id: String,
@@ -63,7 +64,7 @@ impl NodeSettings {
         Ok(NodeSettings {
             register: values.is_on("registerNode"),
             owner: Some(values.string("node-owner").to_owned()).filter(|owner| !owner.is_empty()),
-            key_id: None,
+            key_dir: None,
             labels: labels(values)?,
             taints: taints(values)?,
             provider_id: values.string("providerID").to_owned(),

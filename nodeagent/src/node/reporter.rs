@@ -236,6 +236,7 @@ impl Reporter {
         let node = self.profile.new_node(&self.facts(state, pressures));
         let created = Api::<Node>::new(&self.registration).create(&node).await?;
         tracing::info!(node = name, "registered the Node");
+        self.rejections.note_registration();
         let reasons = plan::transitions(&NodeStatus::default(), created.status());
         reasons.into_iter().filter(|_| self.announces).for_each(|reason| self.announce(reason));
         self.reported(state);

@@ -86,7 +86,7 @@ impl<R: Rules> Policies<R> {
         let is_spared = SPARED.iter().any(|(group, resources)| {
             review.resource_group == *group && resources.iter().any(|resource| review.resource == *resource)
         });
-        if is_spared {
+        if is_spared || review.updates_node_deletion() {
             return Ok(None);
         }
         Ok(Some(self.followed.now(review).await?).filter(|hooks| !hooks.is_empty()))

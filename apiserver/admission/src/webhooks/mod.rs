@@ -298,7 +298,7 @@ impl Webhooks {
 
     /// The webhooks of now; `None` if the write is none of their business.
     async fn hooks(&self, review: &Review) -> Result<Option<Arc<Vec<Hook>>>, Status> {
-        if review.kind.group == GROUP {
+        if review.kind.group == GROUP || review.updates_node_deletion() {
             return Ok(None);
         }
         Ok(Some(self.followed.now(review).await?).filter(|hooks| !hooks.is_empty()))

@@ -28,6 +28,23 @@ const ACCEPTED_MAX: usize = 16_384;
 /// The client is then told to try again, which a request without a deadline would otherwise never be.
 const LOOKUP_WITHIN: Duration = Duration::from_secs(10);
 
+/// What a certificate is judged by.
+struct Shown {
+    key: String,
+    not_before: i64,
+}
+
+impl Shown {
+    /// Whether it is of the machine that has been admitted since the deletion. That needs no clock.
+    ///
+    /// A kubelet changes its key at each renewal, so once it has registered, a certificate that begins after the deletion counts too.
+    /// Signers backdate by five minutes, which is the margin for their clocks.
+    fn follows(&self, deletion: &NodeDeletion, is_registered: bool) -> bool {
+        let is_renewal = is_registered && deletion.time.is_some_and(|time| time < self.not_before);
+        deletion.key.as_ref().is_some_and(|admitted| *admitted == self.key || is_renewal)
+    }
+}
+
 /// [`Certificates`], with the further checks for those of nodes.
 #[derive(Debug)]
 pub struct NodeCertificates {
@@ -42,8 +59,8 @@ impl NodeCertificates {
         NodeCertificates { certificates, objects, accepted: Expiring::new(ACCEPTED_MAX) }
     }
 
-    /// Why a certificate for `key` does not count, by the caches or by the store.
-    async fn objection(&self, name: &str, key: &str, is_live: bool) -> Result<Option<String>, Status> {
+    /// Why a certificate does not count, by the caches or by the store.
+    async fn objection(&self, name: &str, shown: &Shown, is_live: bool) -> Result<Option<String>, Status> {
         let read = async |resource, namespace, name: &str| match is_live {
             true => self.objects.get_live(resource, namespace, name).await,
             false => self.objects.get(resource, namespace, name).await,
@@ -51,24 +68,28 @@ impl NodeCertificates {
         let (node, record_name) = (read(&NODES, "", name).await?, NodeDeletion::name(name));
         let node = node.as_deref().map(Node::from_ref);
         let record = read(&CONFIG_MAPS, SYSTEM, &record_name).await?;
-        let deletion = record.map(|record| NodeDeletion::read(ConfigMap::from_ref(&record)));
-        // Once a machine has been admitted for the name again, only that one may register.
-        if let Some(deletion) = deletion.filter(|deletion| deletion.is_in_effect(node))
-            && deletion.key.is_none_or(|admitted| node.is_none() && admitted != key)
+        let record = record.as_deref().map(ConfigMap::from_ref);
+        let record = record.filter(|record| NodeDeletion::read(record).is_in_effect(node));
+        let revoked = record.and_then(|record| record.annotation(NODE_KEY)).unwrap_or_default();
+        let is_revoked = |key: &str| revoked.split_whitespace().any(|each| each == key);
+        if let Some(deletion) = record.map(NodeDeletion::read)
+            && (is_revoked(&shown.key) || !shown.follows(&deletion, node.is_some()))
         {
             return Ok(Some(format!("the Node {name} was deleted, as the ConfigMap {SYSTEM}/{record_name} records")));
         }
-        let names_another = node.and_then(|node| node.annotation(NODE_KEY)).is_some_and(|named| named != key);
+        // A Node that was created from a copy of the deleted one names a revoked key.
+        let named = node.and_then(|node| node.annotation(NODE_KEY)).filter(|named| !is_revoked(named));
+        let names_another = named.is_some_and(|named| named != shown.key);
         Ok(names_another.then(|| format!("the Node {name} names another key in {NODE_KEY}")))
     }
 
     /// The caches may be behind, so only the store rejects a certificate.
-    async fn check(&self, name: &str, key: &str, may_use_caches: bool) -> Result<(), Refused> {
+    async fn check(&self, name: &str, shown: &Shown, may_use_caches: bool) -> Result<(), Refused> {
         let lookup = async {
-            if may_use_caches && matches!(self.objection(name, key, false).await, Ok(None)) {
+            if may_use_caches && matches!(self.objection(name, shown, false).await, Ok(None)) {
                 return Ok(None);
             }
-            self.objection(name, key, true).await
+            self.objection(name, shown, true).await
         };
         let undecided = |cause: &str| Refused::undecided(format_args!("cannot look up the Node {name}: {cause}"));
         let objection = tokio::time::timeout(LOOKUP_WITHIN, lookup).await.map_err(|_| undecided("timed out"))?;
@@ -91,9 +112,9 @@ impl Authenticator for NodeCertificates {
         if reads_own || (!registers && self.accepted.get(&digest).is_some()) {
             return Ok(known);
         }
-        let key = Sha256::digest(Certificate::from_der(leaf).map_err(Refused::because)?.public_key_der());
-        let key: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
-        self.check(node, &key, !registers).await?;
+        let certificate = Certificate::from_der(leaf).map_err(Refused::because)?;
+        let key = Sha256::digest(certificate.public_key_der()).iter().map(|byte| format!("{byte:02x}")).collect();
+        self.check(node, &Shown { key, not_before: certificate.not_before() }, !registers).await?;
         self.accepted.put(digest, (), ACCEPTED_FOR);
         Ok(known)
     }
@@ -148,6 +169,37 @@ mod tests {
         objects.update(&CONFIG_MAPS, "", admitted.into_object()).await.unwrap();
         assert_eq!(accepted("/api/v1/pods").await, [true, false, true]);
         assert!(checked.authenticate(&register, &peers[0]).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_certificate_from_before_a_deletion_stays_ended_when_the_name_is_in_use_again() {
+        let authority = Authority::new();
+        let peers = [(); 2].map(|()| authority.client("system:node:a", "system:nodes", 2040, ClientAuth));
+        let leaves = peers.each_ref().map(|peer| Certificate::from_der(&peer.certificates[0]).unwrap());
+        let [old, new]: [String; 2] = leaves
+            .each_ref()
+            .map(|leaf| Sha256::digest(leaf.public_key_der()).iter().map(|byte| format!("{byte:02x}")).collect());
+        let (head, ()) = http::Request::get("/api/v1/pods").body(()).unwrap().into_parts();
+        for (case, deleted_after, revoked, admitted, named, expected) in [
+            ("a Node without a key", 300, None, &new, None, [false, true]),
+            ("a kubelet's renewal", -1, None, &old, None, [true, true]),
+            ("a signer's fast clock", -3_600, Some(&old), &new, None, [false, true]),
+            ("a copy of the deleted Node", 300, Some(&old), &new, Some(&old), [false, true]),
+            ("the old key's admission", 300, Some(&old), &old, None, [false, false]),
+        ] {
+            let (objects, mut node) = (Memory::default(), Node::named("", "a"));
+            node.meta_mut().set_annotations(named.map(|key| (NODE_KEY, key.as_str())));
+            objects.create(&NODES, node.into_object()).await.unwrap();
+            let mut record = ConfigMap::named(SYSTEM, &NodeDeletion::name("a"));
+            record.meta_mut().set_annotations(revoked.map(|key| (NODE_KEY, key.as_str())));
+            let time = Some(leaves[0].not_before() + deleted_after);
+            NodeDeletion { uid: Some("gone".to_owned()), time, key: Some(admitted.clone()) }.write(&mut record);
+            objects.create(&CONFIG_MAPS, record.into_object()).await.unwrap();
+            let checked = NodeCertificates::new(Certificates::new(authority.trusted()), Arc::new(objects));
+            for (peer, expected) in peers.iter().zip(expected) {
+                assert_eq!(checked.authenticate(&head, peer).await.is_ok(), expected, "{case}");
+            }
+        }
     }
 
     /// How a read ends: after some seconds, or with an error.

@@ -1,14 +1,15 @@
 //! Records a Node's deletion before the Node is removed, so that no Node goes without ending its certificates.
 //!
 //! Only a cluster of `fairlead server` keeps such records, because only there is a machine admitted for the name again.
+//! The record's own annotation [`NODE_KEY`] lists the keys that deletions have revoked, newest first and separated by spaces.
 
 use std::sync::Weak;
 
 use fairlead_api::gvk::GroupResource;
 use fairlead_api::status::{Reason, Status};
 use fairlead_typed::Kind as _;
-use fairlead_typed::core_v1::ConfigMap;
-use fairlead_typed::well_known::{NodeDeletion, SETTINGS, SYSTEM};
+use fairlead_typed::core_v1::{ConfigMap, Node};
+use fairlead_typed::well_known::{NODE_KEY, NodeDeletion, SETTINGS, SYSTEM};
 
 use super::Stores;
 use super::store::Store;
@@ -17,8 +18,26 @@ use crate::objects::Objects as _;
 use crate::storage::{At, Error, Revision};
 
 const CONFIG_MAPS: GroupResource = GroupResource::of("", "configmaps");
+const NODES: GroupResource = GroupResource::of("", "nodes");
+/// The length of a SHA-256 in hex.
+const KEY_LENGTH: usize = 64;
+const REVOKED_KEYS_MAX: usize = 64;
 /// The longest name of a ConfigMap.
 const NAME_MAX: usize = 253;
+
+/// Revokes the key that the Node names, and the one that was admitted last.
+fn revoke_keys(record: &mut ConfigMap, node: Option<&Node>) {
+    let (named, admitted) = (node.and_then(|node| node.annotation(NODE_KEY)), NodeDeletion::read(record).key);
+    let earlier = record.annotation(NODE_KEY).unwrap_or_default().split(' ');
+    let mut keys = Vec::new();
+    for key in named.into_iter().chain(admitted.as_deref()).chain(earlier) {
+        if key.len() == KEY_LENGTH && keys.len() < REVOKED_KEYS_MAX && !keys.contains(&key) {
+            keys.push(key);
+        }
+    }
+    let keys = keys.join(" ");
+    record.meta_mut().annotations_mut().insert(NODE_KEY, keys);
+}
 
 impl Store {
     /// To be called before the object at `revision` is removed. It does nothing unless that is a Node.
@@ -50,6 +69,11 @@ impl Store {
             };
             let kept = old.as_deref().map(ConfigMap::from_ref).cloned();
             let mut record = kept.unwrap_or_else(|| ConfigMap::named(SYSTEM, &name));
+            let node = match uid {
+                Some(_) => stores.get_live(&NODES, "", &place.name).await?,
+                None => None,
+            };
+            revoke_keys(&mut record, node.as_deref().map(Node::from_ref));
             NodeDeletion { uid, time: Some(self.now().seconds), key: None }.write(&mut record);
             let written = match old {
                 Some(_) => stores.update(&CONFIG_MAPS, "", record.into_object()).await,

@@ -60,11 +60,40 @@ logs 4 'the agent is ready'
 eventually prints 1 "$as_new" 401
 
 step 'a running agent and a running server come back after their Nodes are deleted'
+cp -L n4$identity copy.pem
+as_copy='curl -sk -m 30 -o /dev/null -w %{http_code} --cert copy.pem https://10.0.0.1:6443/api/v1/pods'
+prints 1 "$as_copy" 200
+cat >policy.yaml <<'END'
+{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicy, metadata: {name: team}, spec: {
+  matchConstraints: {resourceRules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [configmaps]}]},
+  validations: [{expression: "has(object.metadata.labels) && 'team' in object.metadata.labels"}]}}
+---
+{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicyBinding, metadata: {name: team}, spec: {policyName: team, validationActions: [Deny]}}
+END
+on 1 'kubectl create -f policy.yaml' >/dev/null
+eventually on 1 '{ kubectl annotate configmap -n kube-system fairlead-settings a=b --dry-run=server 2>&1 || true; } | grep ValidatingAdmissionPolicy'
 on 1 'kubectl delete node new n1' >/dev/null
 for machine in 1 4; do logs $machine 'the apiserver rejects the client certificate'; done
 eventually prints 1 'kubectl get configmaps -n kube-system -l fairlead.io/deleted-node -o jsonpath={..data.key} | wc -w' 2
 eventually on 4 'kubectl --kubeconfig /var/lib/fairlead/agent/pki/node.kubeconfig get pods'
 eventually prints 1 "$READY_NODES" 'n1 n2 n3 new'
+on 1 'kubectl delete -f policy.yaml' >/dev/null
+
+step 'a copy of a key stays revoked once its machine has joined again'
+eventually prints 1 "$as_copy" 401
+request=$(openssl req -new -key copy.pem -subj /O=system:nodes/CN=system:node:new | base64 -w0)
+sed -i "s/as-new/as-copy/; s|request: [^,]*|request: $request|" csr.yaml
+on 2 "$as_agent create --validate=false -f csr.yaml" >/dev/null
+eventually on 1 'kubectl get csr as-copy | grep Denied'
+
+step 'a Node that is created from a copy of the deleted one gets a new key too'
+cp -L n4$identity copy.pem
+named="kubectl get node new -o jsonpath='{.metadata.annotations.fairlead\.io/node-key}'"
+old=$(on 1 "$named")
+on 1 'kubectl get node new -o yaml | kubectl replace --force -f -' >/dev/null
+eventually on 1 "$named | grep -v $old"
+eventually on 4 'kubectl --kubeconfig /var/lib/fairlead/agent/pki/node.kubeconfig get pods'
+eventually prints 1 "$as_copy" 401
 
 step 'a request for a name in use is not approved later, once its token is revoked'
 bootstrap=${TOKEN: -23}
