@@ -111,11 +111,8 @@ impl Upgrade {
     fn shared_hosts<'f>(&self, cx: &Context<'f>, tenants: &Tenants) -> Found<'f> {
         let objects = Vec::from_iter(routes(cx).into_iter().chain(everywhere(cx, &resource::<Ingress>())));
         let gateways = Vec::from_iter(installed(cx, "Gateway"));
-        let namespaces = cx.all::<Namespace>("").unwrap_or_default();
         let is_lent = |gateway: &Object, route: &Object, host: &str| {
-            let namespace = namespaces.iter().find(|it| it.name() == route.namespace()).map(|it| &***it);
-            let keeping = (self.keeping)(&gateways, route.namespace(), namespace, host);
-            !keeping.iter().any(|it| std::ptr::eq(*it, gateway))
+            !self.kept_by(cx, route, host).iter().any(|it| std::ptr::eq(*it, gateway))
         };
         let mut holders: BTreeMap<String, Vec<&Object>> = BTreeMap::new();
         for object in objects.iter().chain(&gateways) {
@@ -132,7 +129,7 @@ impl Upgrade {
             same.chain(above).chain(below).find_map(|(name, other)| {
                 let namespace = Some(other.namespace()).filter(|namespace| *namespace != object.namespace())?;
                 let narrower = if (self.covers)(object, host, name) { name } else { host };
-                if other.kind.kind == "Gateway" && object.kind.kind != "Ingress" && is_lent(other, object, narrower) {
+                if other.kind.kind == "Gateway" && object.kind.kind != "Ingress" && is_lent(other, object, narrower) || !self.kept_by(cx, other, name).is_empty() {
                     return None;
                 }
                 let refused = tenants.lacking(cx, object, |who| who.may_create(cx, object, namespace))?;

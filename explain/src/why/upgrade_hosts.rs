@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use fairlead_api::object::{Object, Value};
 use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::Namespace;
 use fairlead_typed::networking_v1::Ingress;
 use fairlead_typed::well_known::SYSTEM;
 
@@ -82,6 +83,15 @@ fn is_built_in(cx: &Context, gateway: &Object) -> bool {
 }
 
 impl Upgrade {
+    /// The Gateways that keep the host from the object, if that is a route.
+    pub(super) fn kept_by<'f>(&self, cx: &Context<'f>, object: &Object, host: &str) -> Vec<&'f Object> {
+        if !object.kind.kind.ends_with("Route") {
+            return Vec::new();
+        }
+        let namespace = cx.get::<Namespace>("", object.namespace()).found().map(|it| &**it);
+        (self.keeping)(&Vec::from_iter(installed(cx, "Gateway")), object.namespace(), namespace, host)
+    }
+
     /// Whether the Ingress names a Secret for the host.
     fn certifies(&self, object: &Ingress, host: &str) -> bool {
         let matches = |name: &str| name.is_empty() || name == host || (self.covers)(object, name, host);
@@ -121,7 +131,8 @@ impl Upgrade {
             || gateways.iter().flat_map(|it| spec_list(it, "listeners").iter().map(move |each| (*it, each)));
         let routes = routes(cx);
         let objects = served.iter().map(|it| &***it).chain(routes.iter().copied()).chain(gateways.iter().copied());
-        let held = Vec::from_iter(objects.flat_map(|it| (self.hosts)(it).into_iter().map(move |host| (host, it))));
+        let mut held = Vec::from_iter(objects.flat_map(|it| (self.hosts)(it).into_iter().map(move |host| (host, it))));
+        held.retain(|(host, object)| self.kept_by(cx, object, host).is_empty());
         let loses = |route: &Object, gateway: &Object, listener: &Value, host: &str| {
             let matches = |name: &str| name.is_empty() || name == host || (self.covers)(gateway, name, host);
             let is_narrower = |(_, other): (_, &Value)| {

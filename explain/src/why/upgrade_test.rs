@@ -37,7 +37,9 @@ fn check(objects: &[Object], forbidden: &[&str]) -> Report {
                 hosts.filter(|it| !it.is_empty()).collect()
             }
         },
-        keeping: |gateways, _, _, _| gateways.iter().copied().filter(|it| it.name() == "private").collect(),
+        keeping: |gateways, namespace, _, _| {
+            gateways.iter().copied().filter(|it| it.name() == "private" && it.namespace() != namespace).collect()
+        },
         covers: |_, wildcard, host| wildcard.strip_prefix('*').is_some_and(|suffix| host.ends_with(suffix)),
     };
     let mut rules = |facts: &mut Facts| loop {
@@ -184,4 +186,16 @@ fn a_route_is_listed_if_a_gateway_keeps_its_host_from_it() {
         let found = listed_with_gateway_api(&[gateway("shop", name, "hostname: '*.b.test'"), route, binding("tenant")]);
         assert_eq!(found, Vec::from_iter(is_listed.then_some("own SharedHost")), "{name}");
     }
+}
+
+#[test]
+fn a_route_that_cannot_gain_its_host_takes_nothing_from_the_owner() {
+    let found = listed_with_gateway_api(&[
+        gateway("ns", "private", "port: 80, hostname: '*.b.test'"),
+        of_gateway_api("HTTPRoute", "other", "stray", "hostnames: [a.b.test, c.b.test]"),
+        of_gateway_api("HTTPRoute", "ns", "rest", "parentRefs: [{name: private}]"),
+        ingress("ns", "own", "c.b.test", "/"),
+        binding("tenant"),
+    ]);
+    assert_eq!(found, [""; 0]);
 }
