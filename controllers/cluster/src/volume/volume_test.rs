@@ -204,8 +204,9 @@ async fn a_volume_is_not_released_because_the_cache_lacks_its_claim() {
     assert!(has_event(&cluster, "VolumeFailedDelete: the files of a hostPath volume are not deleted"));
 }
 
-/// A volume as a provisioner creates it, or as `kubectl get -o yaml` has saved it.
+/// A volume as a provisioner creates it, or as `kubectl get -o yaml` has saved it. Its name begins with its claim's.
 fn provisioned(cluster: &Cluster, name: &str, policy: &str, claim_uid: &str) {
+    let claim = name.split('.').next().unwrap();
     let source =
         if policy == "Recycle" { "hostPath: {path: /data}" } else { "csi: {driver: example.com, volumeHandle: h}" };
     cluster.create(parse::<PersistentVolume>(&format!(
@@ -214,13 +215,51 @@ spec:
   capacity: {{storage: 1Gi}}
   accessModes: [ReadWriteOnce]
   persistentVolumeReclaimPolicy: {policy}
-  claimRef: {{namespace: default, name: {name}, uid: {claim_uid}}}
+  claimRef: {{namespace: default, name: {claim}, uid: {claim_uid}}}
   {source}"
     )));
 }
 
 fn was_released(cluster: &Cluster) -> bool {
     cluster.history::<PersistentVolume>().iter().any(|(volume, _)| volume.status().phase() == "Released")
+}
+
+#[tokio::test(start_paused = true)]
+async fn of_the_volumes_that_name_a_bound_claim_only_the_one_provisioned_for_it_is_released() {
+    let cluster = Cluster::new();
+    let _running = start(&cluster, BINDER, &[]);
+    volume(&cluster, "first", 1, "");
+    let uid = claim(&cluster, "a", 1, "").uid().to_owned();
+    cluster.advance(5).await;
+    let mut template = parse::<PersistentVolume>(&format!(
+        "metadata: {{annotations: {{pv.kubernetes.io/provisioned-by: example.com}}}}
+spec: {{capacity: {{storage: 1Gi}}, accessModes: [ReadWriteOnce], persistentVolumeReclaimPolicy: Delete,
+  claimRef: {{namespace: default, name: a, uid: {uid}}}, csi: {{driver: example.com, volumeHandle: h}}}}"
+    ));
+    for (name, is_released) in [("pvc-saved".to_owned(), false), (format!("pvc-{uid}"), true)] {
+        template.set_name(&name);
+        cluster.create(template.clone());
+        cluster.advance(30).await;
+        assert_eq!(was_released(&cluster), is_released, "{name}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retained_local_volume_says_so_in_its_status_until_it_is_offered_again() {
+    let cluster = Cluster::new();
+    let _running = start(&cluster, BINDER, &[]);
+    volume(&cluster, "v", 1, "persistentVolumeReclaimPolicy: Retain");
+    let edit = async |change: fn(&mut PersistentVolume)| {
+        cluster.edit("v", change);
+        cluster.advance(30).await;
+        cluster.get::<PersistentVolume>("v").status().reason().to_owned()
+    };
+    claim(&cluster, "a", 1, "");
+    edit(|it| it.metadata_mut().set_annotations([("pv.kubernetes.io/provisioned-by", "fairlead.io/local")])).await;
+    cluster.delete::<PersistentVolumeClaim>("a");
+    cluster.advance(30).await;
+    assert_eq!(edit(|it| it.spec_mut().set_persistent_volume_reclaim_policy("Delete")).await, "Retained");
+    assert_eq!(edit(|it| it.spec_mut().clear_claim_ref()).await, "");
 }
 
 #[tokio::test(start_paused = true)]
@@ -283,11 +322,12 @@ async fn a_volume_that_arrives_too_late_for_its_claim_is_released_and_stays_so()
     cluster.delete::<PersistentVolumeClaim>("deleted");
     cluster.advance(5).await;
     provisioned(&cluster, "deleted", "Delete", deleted.uid());
-    provisioned(&cluster, "served", "Delete", served.uid());
+    let late = format!("served.{}", served.uid());
+    provisioned(&cluster, &late, "Delete", served.uid());
     cluster.advance(5).await;
     claim(&cluster, "deleted", 1, "volumeName: deleted");
     cluster.advance(30).await;
-    assert_eq!(volumes(&cluster), ["deleted Released", "served Released", "static Bound"]);
+    assert_eq!(volumes(&cluster), ["deleted Released", &format!("{late} Released"), "static Bound"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,8 +9,9 @@ use tokio::time::Instant;
 use super::scopes;
 use super::usage::{self, Amounts};
 
-/// The apiserver's default `--request-timeout`. A write that was charged so long ago has been stored, or never will be.
-pub(super) const SETTLED_AFTER: Duration = Duration::from_secs(60);
+/// How long the apiserver waits for the store. Charging is a write's last step before that, so one that was charged so long
+/// ago has been stored, or has failed.
+pub(super) const SETTLED_AFTER: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Default)]
 pub(super) struct Ledger {

@@ -52,9 +52,11 @@ struct Quotas {
 pub(crate) async fn run(context: Context, settings: Arc<Settings>) -> Result<(), Error> {
     let mut controller = context.controller::<Task>("resource_quota_primary", "resourcequota-controller")?;
     let quotas = controller.watch::<ResourceQuota>(|delta, queue| {
-        // Admission writes the status for every object that it charges.
-        if !matches!(&delta, Delta::Updated { old, new } if old.spec() == new.spec()) {
-            queue.add(Task { quota: delta.key(), may_lower: true });
+        let task = Task { quota: delta.key(), may_lower: true };
+        // Admission writes the status for every object that it charges, also if the write then fails.
+        match &delta {
+            Delta::Updated { old, new } if old.spec() == new.spec() => queue.add_after(task, SETTLED_AFTER),
+            _ => queue.add(task),
         }
     });
     let monitors = Arc::new(Monitors::new(context.clone(), quotas.clone(), controller.queue().clone()));

@@ -121,15 +121,15 @@ async fn a_charge_by_admission_survives_deletions_until_its_request_has_ended() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_charge_by_admission_survives_other_creations_until_the_periodic_recount() {
+async fn a_charge_by_admission_survives_other_creations_until_its_request_has_ended() {
     let cluster = &Cluster::new();
     let _running = start(cluster, "hard: {configmaps: 5}").await;
     cluster.advance(60).await;
     cluster.edit_status::<ResourceQuota>("q", |quota| quota.status_mut().set_used([("configmaps", count(2))]));
     cluster.create(ConfigMap::named("default", "a"));
-    cluster.advance(200).await;
+    cluster.advance(14).await;
     assert_eq!(used(cluster), "configmaps=2");
-    cluster.advance(100).await;
+    cluster.advance(17).await;
     assert_eq!(used(cluster), "configmaps=1");
     cluster.delete::<ConfigMap>("a");
     cluster.advance(1).await;
@@ -142,10 +142,31 @@ async fn the_periodic_recount_keeps_a_charge_that_is_in_flight_and_a_short_life_
     let _running = start(cluster, "hard: {configmaps: 5}").await;
     cluster.advance(350).await;
     cluster.edit_status::<ResourceQuota>("q", |quota| quota.status_mut().set_used([("configmaps", count(2))]));
-    cluster.advance(30).await;
+    cluster.advance(14).await;
     assert_eq!(used(cluster), "configmaps=2");
     cluster.create(ConfigMap::named("default", "a"));
     cluster.delete::<ConfigMap>("a");
     cluster.advance(1).await;
     assert_eq!(used(cluster), "configmaps=1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_charge_of_a_failed_write_ends_in_an_idle_namespace_and_in_one_with_short_lives() {
+    for has_short_lives in [false, true] {
+        let cluster = &Cluster::new();
+        let _running = start(cluster, "hard: {configmaps: 5}").await;
+        cluster.advance(100).await;
+        let charge = |total| {
+            cluster.edit_status::<ResourceQuota>("q", |it| it.status_mut().set_used([("configmaps", count(total))]));
+        };
+        charge(2);
+        if has_short_lives {
+            cluster.advance(10).await;
+            charge(3);
+            cluster.create(ConfigMap::named("default", "a"));
+            cluster.delete::<ConfigMap>("a");
+        }
+        cluster.advance(if has_short_lives { 17 } else { 31 }).await;
+        assert_eq!(used(cluster), "configmaps=0", "{has_short_lives}");
+    }
 }

@@ -141,6 +141,8 @@ async fn a_retained_volume_keeps_its_data_when_a_saved_file_brings_its_policy_ba
     set_policy("Retain").await;
     cluster.delete::<PersistentVolumeClaim>("c");
     set_released(&cluster, &name);
+    cluster.edit_status::<PersistentVolume>(&name, |it| it.status_mut().set_reason("Retained"));
+    cluster.edit::<PersistentVolume>(&name, |it| it.spec_mut().claim_ref_mut().set_uid("of-an-earlier-claim"));
     set_policy("Delete").await;
     cluster.advance(10).await;
     assert!(requests(&cluster).is_empty() && has_event(&cluster, plan::ABANDONED));

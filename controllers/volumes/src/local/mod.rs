@@ -41,8 +41,6 @@ const WAITING_BY_CLASS: Index<PersistentVolumeClaim> = Index::new("local-waiting
 enum Work {
     DefaultClass,
     Claim(Key),
-    /// The record that a volume is retained.
-    Retention(String),
     /// The deletions on a node.
     Node(String),
 }
@@ -52,7 +50,6 @@ impl fmt::Display for Work {
         match self {
             Work::DefaultClass => f.write_str("default class"),
             Work::Claim(key) => write!(f, "claim {key}"),
-            Work::Retention(name) => write!(f, "retention of {name}"),
             Work::Node(name) => write!(f, "node {name}"),
         }
     }
@@ -85,7 +82,6 @@ pub(crate) async fn run(context: Context) -> Result<(), Error> {
     let volumes = controller.watch::<PersistentVolume>(|delta, queue| {
         if let Some(node) = plan::node_of(delta.object()) {
             queue.add(Work::Node(node.to_owned()));
-            queue.add(Work::Retention(delta.object().name().to_owned()));
         }
     });
     let lister = claims.clone();
@@ -106,7 +102,6 @@ impl Reconciler for Provisioner {
         match work {
             Work::DefaultClass => self.ensure_class(writer).await.map(|()| Next::Done),
             Work::Claim(key) => self.provision(key, writer).await.map(|()| Next::Done),
-            Work::Retention(name) => self.record_retention(name, writer).await.map(|()| Next::Done),
             Work::Node(name) => self.reclaim(name, writer).await,
         }
     }
@@ -166,18 +161,6 @@ impl Provisioner {
         writer.create(&volume).await?;
         let message = format!("Successfully provisioned volume {}", volume.name());
         self.recorder.record(&**claim, Severity::Normal, "ProvisioningSucceeded", message);
-        Ok(())
-    }
-
-    async fn record_retention(&self, name: &str, writer: &Writer) -> Result<(), Error> {
-        let Some(volume) = self.volumes.named("", name).filter(|it| plan::node_of(it).is_some()) else { return Ok(()) };
-        let binding = plan::binding(&volume);
-        if plan::is_retained(&volume) && !volume.is_terminating() && volume.annotation(plan::RETAINED) != Some(&binding)
-        {
-            let mut recorded = volume.to_mut();
-            recorded.metadata_mut().annotations_mut().insert(plan::RETAINED, binding);
-            writer.update(&recorded).await?;
-        }
         Ok(())
     }
 

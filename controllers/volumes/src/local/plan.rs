@@ -23,9 +23,6 @@ pub(super) const DELETE: &str = "Delete";
 pub(super) const DELETED: &str = "Deleted";
 /// On a claim, by the scheduler; on a volume, by the provisioner.
 pub(super) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
-/// On a volume: its own UID and its claim's, if it was released under the policy `Retain`. Applying a saved copy would change that
-/// policy back.
-pub(super) const RETAINED: &str = "fairlead.io/local-volume-retained";
 /// On a volume, with its UID: the operator's word that the data may go.
 pub(super) const ABANDONED: &str = "fairlead.io/local-volume-abandoned";
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
@@ -55,23 +52,15 @@ pub(super) fn is_held(volume: &PersistentVolume) -> bool {
     volume.finalizers().any(|each| each == FINALIZER)
 }
 
-/// The value of [`RETAINED`] for the volume's present claim.
-pub(super) fn binding(volume: &PersistentVolume) -> String {
-    format!("{}/{}", volume.uid(), volume.spec().claim_ref().map_or("", |claim| claim.uid()))
-}
-
-/// Whether the data was retained when its claim went, and the operator has not given it up since.
+/// Whether the data was retained when its claim went, and the operator has not given it up since. The binder gives such a
+/// volume a reason: a saved file can bring the policy `Delete` back, but it cannot change the status.
 pub(super) fn was_retained(volume: &PersistentVolume) -> bool {
-    volume.annotation(RETAINED) == Some(&binding(volume)) && volume.annotation(ABANDONED) != Some(volume.uid())
+    !volume.status().reason().is_empty() && volume.annotation(ABANDONED) != Some(volume.uid())
 }
 
 /// Whether the binder may still release the volume. It gives a reason to one that it keeps `Pending`.
 pub(super) fn may_be_released(volume: &PersistentVolume) -> bool {
     volume.status().phase() == "Bound" || volume.status().phase() == "Pending" && volume.status().reason().is_empty()
-}
-
-pub(super) fn is_retained(volume: &PersistentVolume) -> bool {
-    volume.status().phase() == "Released" && volume.spec().persistent_volume_reclaim_policy() == "Retain"
 }
 
 /// Whether another volume leads to this one's directory, or into it.

@@ -11,6 +11,10 @@ use crate::support::{RecorderExt as _, lock};
 
 /// The reason in the status, and of the event, of a volume that lacks its claim and is not released.
 const KEPT: &str = "VolumeKept";
+/// The reason of a volume of [`LOCAL_PROVISIONER`] that was released under `Retain`. That provisioner then asks for a
+/// confirmation before it deletes the data.
+const RETAINED: &str = "Retained";
+const LOCAL_PROVISIONER: &str = "fairlead.io/local";
 
 /// Whether the binder has not yet given the volume a phase.
 fn is_new(volume: &PersistentVolume) -> bool {
@@ -56,9 +60,10 @@ impl Binder {
             set_phase(writer, volume, "Bound", "").await?;
         } else if volume.annotation(plan::PROVISIONED_BY).is_some()
             && volume.spec().persistent_volume_reclaim_policy() == "Delete"
-            && (is_new(&volume) || is_released(&volume))
+            && (is_new(&volume) && name.ends_with(claim.uid()) || is_released(&volume))
         {
-            // It was provisioned for a claim that found another volume first.
+            // It was provisioned for a claim that found another volume first. Provisioners name a volume after its claim's
+            // UID, which tells it from a saved one that somebody has pointed at this claim.
             return self.release(volume, &key, writer).await;
         } else {
             unbind(writer, &volume).await?;
@@ -108,7 +113,13 @@ impl Binder {
     }
 
     async fn release(&self, mut volume: PersistentVolume, claim: &Key, writer: &Writer) -> Result<Next, Error> {
-        if !is_released(&volume) {
+        let is_retained = volume.spec().persistent_volume_reclaim_policy() == "Retain"
+            && volume.annotation(plan::PROVISIONED_BY) == Some(LOCAL_PROVISIONER);
+        if is_retained && volume.status().reason() != RETAINED {
+            volume.status_mut().set_phase("Released");
+            volume.status_mut().set_reason(RETAINED);
+            volume = writer.update_status(&volume).await?;
+        } else if !is_released(&volume) {
             volume = set_phase(writer, volume, "Released", "").await?;
         }
         match volume.spec().persistent_volume_reclaim_policy() {

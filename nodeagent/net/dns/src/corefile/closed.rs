@@ -58,7 +58,8 @@ impl Names {
         let lines = || plugin.children().iter().map(Directive::words);
         match &plugin.words()[..] {
             ["forward", arguments @ ..] => self.domains(arguments.get(..1).unwrap_or_default()),
-            ["hosts", ..] => {
+            ["hosts", arguments @ ..] => {
+                self.domains(arguments.get(1..).unwrap_or_default());
                 let hosts = lines().filter(|line| !["fallthrough", "ttl", "reload"].contains(&line[0]));
                 hosts.for_each(|line| self.domains(&line[1..]));
             }

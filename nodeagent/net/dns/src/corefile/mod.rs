@@ -92,13 +92,21 @@ pub(crate) fn parse(key: &str, text: &str) -> std::result::Result<Snippet, Inval
     let blocks = match key.rsplit_once('.') {
         Some((_, "server")) => directives,
         Some((_, "override")) => vec![Directive { line: 1, words: vec![".".into()], block: Some(directives) }],
-        _ => return Err(Invalid { message: "the key must end in .server or .override".into(), names: Vec::new() }),
+        _ => {
+            let blocks = Vec::from_iter(directives.into_iter().filter(|it| it.block.is_some()));
+            let message = "the key must end in .server or .override".into();
+            return Err(Invalid { message, names: closed::names(&blocks) });
+        }
     };
     let mut snippet = Snippet::default();
     match error.map_or_else(|| blocks.iter().try_for_each(|block| snippet.server(block)), Err) {
         Ok(()) => Ok(snippet),
         Err(message) => Err(Invalid { message, names: closed::names(&blocks) }),
     }
+}
+
+fn is_host(line: &Directive) -> bool {
+    line.words[0].parse::<std::net::IpAddr>().is_ok()
 }
 
 /// The words of a `rewrite` after its mode, with those of its block, and whether it is the last to apply.
@@ -135,6 +143,9 @@ impl Snippet {
             at(plugin, |words| {
                 match words {
                     ["forward", from, to @ ..] => self.stubs.push(forward::read(from, to, plugin.children(), &zones)?),
+                    ["hosts", file, ..] if !plugin.children().iter().any(is_host) => {
+                        return Err(format!("the file {file} cannot be read; list its hosts in the block"));
+                    }
                     ["hosts", ..] => plugin.children().iter().try_for_each(|line| at(line, |it| self.host(it)))?,
                     ["rewrite", ..] => self.rewrite(plugin, &zones)?,
                     ["template", class, kind, own @ ..] => {
