@@ -4,9 +4,10 @@
 //! create such an object there, and lack the right that this release asks for. Without one, the object is not listed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use fairlead_api::object::Object;
-use fairlead_typed::core_v1::{Namespace, PersistentVolume};
+use fairlead_typed::core_v1::{Container, Namespace, PersistentVolume, Pod};
 use fairlead_typed::networking_v1::{Ingress, NetworkPolicy};
 use fairlead_typed::rbac_v1::{ClusterRole, Role, RoleBinding, Subject};
 use fairlead_typed::well_known::SYSTEM;
@@ -68,7 +69,8 @@ impl Upgrade {
         found.extend(self.fallback_routes(cx, &served));
         found.extend(self.borrowed_certificates(&served));
         found.extend(log_roles(cx));
-        found.extend(read_only_volumes(cx));
+        found.extend(mount_options(cx));
+        found.extend(nested_mounts(cx));
         let mut report = match found.len() {
             0 if cx.is_complete() => Report::new(Verdict::Healthy, "Healthy", "the upgrade affects no object".into()),
             0 => unknown("the upgrade affects no object that could be read".to_owned()),
@@ -290,9 +292,46 @@ fn log_roles<'f>(cx: &Context<'f>) -> Found<'f> {
     granting.map(|(role, _)| (role, suspect("LiteralName", summary.to_owned()))).collect()
 }
 
-fn read_only_volumes<'f>(cx: &Context<'f>) -> Found<'f> {
+fn mount_options<'f>(cx: &Context<'f>) -> Found<'f> {
     let volumes = cx.all::<PersistentVolume>("").into_iter().flatten();
-    let affected = volumes.filter(|it| it.spec().csi().is_none() && it.spec().mount_options().contains("ro"));
-    let summary = "its mount option ro will be obeyed from its pods' next start. Remove it if they write";
-    affected.map(|volume| (&**volume, suspect("ReadOnlyVolume", summary.to_owned()))).collect()
+    let examine = |volume: &'f PersistentVolume| {
+        let spec = volume.spec();
+        // Options for access times change nothing that a pod relies on.
+        let options = spec.mount_options().iter().flat_map(|it| it.split(',')).filter(|it| !it.ends_with("atime"));
+        let options = Vec::from_iter(options).join(", ");
+        let summary = format!(
+            "its mount options ({options}) will count from its containers' next start. Remove ro if they write. One that \
+             only the disk can have, such as sync or uid, gives FailedMount unless the disk has it"
+        );
+        let is_directory = spec.local().is_some() || spec.host_path().is_some();
+        (is_directory && !options.is_empty()).then(|| (&**volume, suspect("MountOptions", summary)))
+    };
+    volumes.filter_map(examine).collect()
+}
+
+/// A mount of the container that lies inside a volume with content from the API.
+fn nested_mount<'p>(pod: &Pod, container: &'p Container) -> Option<&'p str> {
+    let has_api_content = |name: &str| {
+        pod.spec().volumes().iter().filter(|it| it.name() == name).any(|it| {
+            it.config_map().is_some()
+                || it.secret().is_some()
+                || it.projected().is_some()
+                || it.downward_api().is_some()
+        })
+    };
+    let mounts = container.volume_mounts();
+    let outer =
+        Vec::from_iter(mounts.iter().filter(|it| has_api_content(it.name())).map(|it| Path::new(it.mount_path())));
+    let is_inside = |path: &Path| outer.iter().any(|outer| path != *outer && path.starts_with(outer));
+    mounts.iter().map(|it| it.mount_path()).find(|path| is_inside(Path::new(path)))
+}
+
+fn nested_mounts<'f>(cx: &Context<'f>) -> Found<'f> {
+    let examine = |pod: &'f Pod| {
+        let path = pod.spec().containers().iter().find_map(|container| nested_mount(pod, container))?;
+        let summary =
+            format!("an update of the volume around {path} can remove that mount. Recreate the pod after the upgrade");
+        Some((&**pod, suspect("NestedMount", summary)))
+    };
+    cx.all::<Pod>("").into_iter().flatten().filter(|pod| !pod.is_finished()).filter_map(examine).collect()
 }

@@ -107,17 +107,24 @@ fn a_rule_without_a_host_is_listed_if_it_gets_another_namespaces_requests() {
 #[test]
 fn policies_roles_and_volumes_are_listed_and_a_failed_read_is_no_all_clear() {
     let pod = "spec: {containers: [{name: c}]}\nstatus: {conditions: [{type: Ready, status: 'True'}]}";
+    let mounts = "volumeMounts: [{name: a, mountPath: /app}, {name: b, mountPath: /app/sub}]";
     let objects = [
         ingress("ns", "i", "a.test", "/"),
         object("Service", "s", "", "spec: {selector: {a: b}, ports: [{port: 80, targetPort: 81, protocol: TCP}]}"),
         object("Pod", "p", "labels: {a: b}", pod),
         object(&format!("{RBAC} Role"), "named", "", "rules: [{resources: [pods/log], resourceNames: [a]}]"),
-        object("PersistentVolume", "writable", "", "spec: {mountOptions: [noatime]}"),
+        object("PersistentVolume", "writable", "", "spec: {local: {path: /a}, mountOptions: [noatime]}"),
         object("networking.k8s.io/v1 NetworkPolicy", "guard", "", "spec: {podSelector: {}, policyTypes: [Ingress]}"),
         object(&format!("{RBAC} Role"), "r", "", "rules: [{resources: [pods/log], resourceNames: ['*']}]"),
-        object("PersistentVolume", "v", "", "spec: {mountOptions: [ro]}"),
+        object("PersistentVolume", "v", "", "spec: {local: {path: /a}, mountOptions: ['noatime,sync']}"),
+        object(
+            "Pod",
+            "nested",
+            "",
+            &format!("spec: {{volumes: [{{name: a, secret: {{}}}}], containers: [{{name: c, {mounts}}}]}}"),
+        ),
     ];
-    assert_eq!(listed(&objects), ["i NetworkPolicy", "r LiteralName", "v ReadOnlyVolume"]);
+    assert_eq!(listed(&objects), ["i NetworkPolicy", "r LiteralName", "v MountOptions", "nested NestedMount"]);
     assert_eq!(check(&objects[..5], &[]).verdict, Verdict::Healthy);
     assert_eq!(check(&objects[..5], &["RoleBinding"]).verdict, Verdict::Unknown);
 }
