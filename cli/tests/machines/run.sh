@@ -4,7 +4,7 @@
 #     FAIRLEAD_BIN=PROGRAM run.sh [PART...]         FAIRLEAD_PACKAGE=FILE.deb run.sh [PART...]
 #
 # The parts are the scripts in parts/; all but `kubelet`, `fixture`, `mixed`, `s3`, `helm`, `saturation` and `cuts-kube-proxy` run by default. FAIRLEAD_KEEP=1 keeps their files and logs.
-# The parts `upgrade`, `rolling` and `cuts-mixed` start from the previous release, or from the program in RELEASE_BIN.
+# The parts `upgrade`, `upgrade-tenants`, `rolling` and `cuts-mixed` start from the previous release, or from the program in RELEASE_BIN.
 # `mixed` needs that variable, `policies` runs one node on it if it is set, and `monitoring` installs MONITORING_MANIFEST if that is set.
 # The part `logs` ships LOG_LINES lines to the OpenSearch that is installed in OPENSEARCH, or else to a mock.
 # The part `helm` installs the chart with the image archive in ETCD_IMAGE.
@@ -17,7 +17,7 @@ readonly here namespaces=(--net --uts --mount --pid --fork --mount-proc --kill-c
 if [ $# = 0 ]; then
     set -- store agents failures servers changes clock dev logs monitoring features node production rotation account-key archive k3s \
         readme external components released datastore swap chaos listwatch restart federation policies webhook outages tunnel \
-        cuts cuts-two addresses former-servers upgrade rolling cuts-mixed
+        cuts cuts-two addresses pool former-servers upgrade upgrade-tenants rolling cuts-mixed
 fi
 [ -n "${FAIRLEAD_BIN:-}${FAIRLEAD_PACKAGE:-}" ] || { echo 'set FAIRLEAD_BIN or FAIRLEAD_PACKAGE' >&2; exit 1; }
 PATH=${FAIRLEAD_KUBERNETES_BIN:+$FAIRLEAD_KUBERNETES_BIN:}$PATH:/usr/sbin
@@ -82,7 +82,7 @@ fi
 for part; do
     mkdir "$top/$part"
     release=${RELEASE_BIN:-}
-    [[ ! $part =~ ^(upgrade|rolling|cuts-mixed)$ ]] || release=${release:-$("$here/../../../scripts/previous-release.sh")}
+    [[ ! $part =~ ^(upgrade|upgrade-tenants|rolling|cuts-mixed)$ ]] || release=${release:-$("$here/../../../scripts/previous-release.sh")}
     SECONDS=0
     env -i -C "$top/$part" PATH="$bin:$PATH" HOME="$top/$part" TESTS="$here" CGROUP="$cgroup-$part" PLUGINS="$top/plugins" \
         LOAD="$top/load" FAIRLEAD_WEED="$weed" OPENSEARCH="${OPENSEARCH:-}" LOG_LINES="${LOG_LINES:-6000}" \
