@@ -23,7 +23,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// The module of a package, as in `apps_v1`; `None` for internal packages, and for alpha and beta versions that no controller uses.
 fn module(package: &str) -> Option<String> {
     let short = if package == META { "meta.v1" } else { package.strip_prefix("io.k8s.api.")? };
-    (short.ends_with(".v1") || short.ends_with(".v2") || short == "storagemigration.v1beta1").then(|| short.replace('.', "_"))
+    (short.ends_with(".v1") || short.ends_with(".v2") || short == "storagemigration.v1beta1")
+        .then(|| short.replace('.', "_"))
 }
 
 /// `podIPs` becomes `pod_ips`, and `hostIPCMode` becomes `host_ipc_mode`.
