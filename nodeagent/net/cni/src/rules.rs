@@ -34,8 +34,10 @@ fn pod_interfaces() -> impl Iterator<Item = Interface> {
     [ROUTED_PREFIX, BRIDGE_PREFIX].into_iter().filter_map(Interface::prefix)
 }
 
-/// The chains that limit what pods send. See [`PodRules::new`] for the arguments.
-fn checks(cluster: Ipv4Net, reserved: Option<&Text>) -> Vec<Item> {
+/// The chains that limit what pods send, with the `further` rules. See [`PodRules::new`] for the other arguments.
+///
+/// Every packet passes them twice, so they use few hooks, and each rule begins with the test that most packets fail.
+fn checks(cluster: Ipv4Net, reserved: Option<&Text>, further: Vec<Text>) -> Vec<Item> {
     let chain = |name: &'static str, priority: i32, rules| {
         Item::base_chain(&Name::new(name), text!("type filter hook prerouting priority ", priority), rules)
     };
@@ -43,13 +45,13 @@ fn checks(cluster: Ipv4Net, reserved: Option<&Text>) -> Vec<Item> {
         Interface::prefix(ROUTED_PREFIX).map(|pods| text!("iifname ", pods, " fib saddr . iif oif missing drop"));
     // The sysctls protect only the node's kernel: not its network manager, or the other pods of a bridge.
     let messages = ["icmpv6 type nd-router-advert", "icmpv6 type nd-redirect", "icmp type redirect"];
-    let routes =
-        pod_interfaces().flat_map(|pods| messages.map(|message| text!("iifname ", pods, " ", message, " drop")));
-    let mut chains =
-        vec![chain(CHECK_SOURCE, -300, source.into_iter().collect()), chain("guard-routes", -300, routes.collect())];
+    let routes = pod_interfaces().flat_map(|pods| messages.map(|message| text!(message, " iifname ", pods, " drop")));
+    let icmp = Name::new("guard-routes");
+    let rules = source.into_iter().chain([text!("meta l4proto != tcp jump ", icmp)]).chain(further);
+    let mut chains = vec![Item::chain(&icmp, routes.collect()), chain(CHECK_SOURCE, -300, rules.collect())];
     if let Some(reserved) = reserved {
         let senders = pod_interfaces().map(|pods| text!("iifname ", pods)).chain([text!("ip saddr ", cluster)]);
-        let rules = senders.map(|sender| text!(sender, " ct direction original ", reserved, " drop"));
+        let rules = senders.map(|sender| text!(reserved, " ", sender, " ct direction original drop"));
         // After NAT, so that no Service leads there either.
         chains.push(chain("guard-nodes", 0, rules.collect()));
     }
@@ -61,7 +63,7 @@ fn checks(cluster: Ipv4Net, reserved: Option<&Text>) -> Vec<Item> {
 /// Its arguments are those of [`PodRules::new`] and [`PodRules::admit_senders`]. Run it in a process that outlives the agent.
 pub fn guard(cluster: Ipv4Net, reserved: Option<&Text>, tunnel: Option<&Text>) -> Guard {
     let closed = tunnel.map(|tunnel| Guard::drop_unmarked("input", [tunnel.clone()]));
-    let rules = checks(cluster, reserved).into_iter().chain([loopback_guard()]).chain(closed).collect();
+    let rules = checks(cluster, reserved, loopback_rules()).into_iter().chain(closed).collect();
     let chain = Name::new(if tunnel.is_some() { GUARD_TUNNEL } else { CHECK_SOURCE });
     Guard { name: "fairlead-pods-guard", rules, follows: PODS_TABLE, chain }
 }
@@ -78,7 +80,7 @@ impl PodRules {
     /// `reserved` matches the nodes' own tunnel or routing traffic, which no pod may send: it would pass for a node's.
     pub fn new(cluster: Ipv4Net, masquerades: bool, reserved: Option<Text>) -> PodRules {
         let mut table = Table::new(PODS_TABLE);
-        checks(cluster, reserved.as_ref()).into_iter().for_each(|chain| table.add(chain));
+        checks(cluster, reserved.as_ref(), Vec::new()).into_iter().for_each(|chain| table.add(chain));
         if masquerades {
             let rule = text!(
                 "ip saddr ",
@@ -194,10 +196,10 @@ fn route_loopback(sandboxes: &[Sandbox]) -> Result<()> {
 }
 
 /// With `route_localnet` a pod could reach what listens on the node's loopback addresses. Replies get those only after NAT.
-fn loopback_guard() -> Item {
-    let rules = pod_interfaces()
-        .flat_map(|pods| ["saddr", "daddr"].map(|end| text!("iifname ", pods, " ip ", end, " 127.0.0.0/8 drop")));
-    Item::base_chain(&Name::new("guard-loopback"), text!("type filter hook prerouting priority -300"), rules.collect())
+fn loopback_rules() -> Vec<Text> {
+    let rules =
+        |pods: Interface| ["saddr", "daddr"].map(|end| text!("ip ", end, " 127.0.0.0/8 iifname ", pods, " drop"));
+    pod_interfaces().flat_map(rules).collect()
 }
 
 fn ruleset(sandboxes: &[Sandbox]) -> Ruleset {
@@ -227,7 +229,8 @@ fn ruleset(sandboxes: &[Sandbox]) -> Ruleset {
         }
     }
     let (mut ruleset, ports) = (Ruleset::default(), Name::new("host-ports"));
-    ruleset.add(loopback_guard());
+    let early = text!("type filter hook prerouting priority -300");
+    ruleset.add(Item::base_chain(&Name::new("guard-loopback"), early, loopback_rules()));
     for (chain, hook, mut rules) in [("from-others", "prerouting", Vec::new()), ("from-node", "output", on_loopback)] {
         rules.push(text!("fib daddr type local jump ", ports));
         ruleset.add(Item::base_chain(&Name::new(chain), text!("type nat hook ", hook, " priority -90"), rules));
