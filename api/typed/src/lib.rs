@@ -1,7 +1,8 @@
 //! Typed access to the built-in kinds, generated from `api/table`.
 //!
 //! Each type wraps the object tree of `fairlead_api`, so a misspelt field does not compile and unknown fields are kept. There
-//! is a module per stable group version, as in [`core_v1`] and [`apps_v1`]. A field `fooBar` has these methods:
+//! is a module per stable group version, as in [`core_v1`] and [`apps_v1`], and [`storagemigration_v1beta1`].
+//! A field `fooBar` has these methods:
 //!
 //! | method | for |
 //! |---|---|
