@@ -30,13 +30,14 @@ const HEADER_BYTES_MIN: usize = 20;
 const PACKET_BYTES_MAX: usize = 65_535;
 /// The routes are listed once for all changes within this time.
 const SETTLE_TIME: Duration = Duration::from_millis(20);
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// A kernel tunnel's link-layer address is its local address. A TUN device has none.
 fn local_address(link: &LinkMessage) -> Option<&[u8]> {
     link.attributes.iter().find_map(|each| if let LinkAttribute::Address(local) = each { Some(&**local) } else { None })
 }
 
-fn open_device() -> io::Result<tun::Device> {
+pub(crate) fn open_device() -> io::Result<tun::Device> {
     Ok(tun::create(tun::Configuration::default().tun_name(NAME))?)
 }
 
@@ -52,11 +53,22 @@ pub(crate) async fn ensure(netlink: &Netlink, address: Ipv4Addr) -> Result<(u32,
         Err(error) if is_errno(&error, Errno::EOPNOTSUPP) => {
             let created = open_device().and_then(|mut device| Ok(device.persist()?));
             created.during("set up IPIP, which the kernel lacks, on a TUN device")?;
+            let closed = tokio::time::timeout(CLOSE_TIME_MAX, until_closed(netlink)).await;
+            closed.during(format_args!("close {NAME}"))??;
             true
         }
         created => created.map(|()| false).during(format_args!("create {NAME}"))?,
     };
     Ok((netlink.index_of(NAME).await?, is_tun))
+}
+
+/// Waits until the TUN device has no carrier, which it has while any process holds it open. Closing our descriptor is not enough:
+/// a child that another thread is starting has a copy until its `exec`, and a [`Relay`] would find the device busy.
+pub(crate) async fn until_closed(netlink: &Netlink) -> Result<()> {
+    while netlink.link(NAME).await?.is_some_and(|link| link.attributes.contains(&LinkAttribute::Carrier(true))) {
+        tokio::time::sleep(SETTLE_TIME).await;
+    }
+    Ok(())
 }
 
 /// The index of the TUN device, once it is up. By then its creator has closed it.

@@ -166,3 +166,20 @@ fn wireguard_carries_pod_traffic_only_between_nodes_that_have_each_others_keys()
     start(&one, 1, None);
     assert!(!reaches(&client));
 }
+
+#[test]
+fn a_tun_device_counts_as_closed_only_once_nobody_holds_it_open() {
+    fairlead_nft::skip_without_root!();
+    let namespace = Namespace::enter();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    inside(&runtime, &namespace, async {
+        let netlink = fairlead_cni::netlink::Netlink::connect().unwrap();
+        let mut device = ipip::open_device().unwrap();
+        device.persist().unwrap();
+        let mut closed = std::pin::pin!(ipip::until_closed(&netlink));
+        assert!(tokio::time::timeout(std::time::Duration::from_millis(200), &mut closed).await.is_err());
+        drop(device);
+        closed.await.unwrap();
+        ipip::open_device().unwrap();
+    });
+}
