@@ -14,6 +14,9 @@ const PODS_TABLE: &str = "fairlead-pods";
 const HOST_PORTS_TABLE: &str = "fairlead-hostports";
 const CHECK_SOURCE: &str = "check-source";
 const GUARD_TUNNEL: &str = "guard-tunnel";
+/// Priorities of chains.
+const BEFORE_TRACKING: i32 = -300;
+const AFTER_NAT: i32 = 0;
 /// The names of this crate's tables.
 pub const TABLES: [&str; 2] = [PODS_TABLE, HOST_PORTS_TABLE];
 
@@ -34,38 +37,58 @@ fn pod_interfaces() -> impl Iterator<Item = Interface> {
     [ROUTED_PREFIX, BRIDGE_PREFIX].into_iter().filter_map(Interface::prefix)
 }
 
-/// The chains that limit what pods send, with the `further` rules. See [`PodRules::new`] for the other arguments.
-///
-/// Every packet passes them twice, so they use few hooks, and each rule begins with the test that most packets fail.
-fn checks(cluster: Ipv4Net, reserved: Option<&Text>, further: Vec<Text>) -> Vec<Item> {
-    let chain = |name: &'static str, priority: i32, rules| {
-        Item::base_chain(&Name::new(name), text!("type filter hook prerouting priority ", priority), rules)
-    };
+/// A base chain at which pods' packets arrive. Every packet passes these, so each rule begins with the test that most packets fail.
+fn arrival_chain(name: &'static str, priority: i32, rules: Vec<Text>) -> Item {
+    Item::base_chain(&Name::new(name), text!("type filter hook prerouting priority ", priority), rules)
+}
+
+/// Returns a rule that drops the `packets` that match one of `conditions`, and adds the chain that it needs.
+fn drop_any(
+    chains: &mut Vec<Item>,
+    name: &'static str,
+    packets: &Text,
+    conditions: impl Iterator<Item = Text>,
+) -> Text {
+    let name = Name::new(name);
+    chains.push(Item::chain(&name, conditions.map(|condition| text!(condition, " drop")).collect()));
+    text!(packets, " jump ", name)
+}
+
+/// The rules against foreign source addresses and messages that change routes.
+fn source_rules(chains: &mut Vec<Item>) -> Vec<Text> {
     let source =
         Interface::prefix(ROUTED_PREFIX).map(|pods| text!("iifname ", pods, " fib saddr . iif oif missing drop"));
     // The sysctls protect only the node's kernel: not its network manager, or the other pods of a bridge.
     let messages = ["icmpv6 type nd-router-advert", "icmpv6 type nd-redirect", "icmp type redirect"];
-    let routes = pod_interfaces().flat_map(|pods| messages.map(|message| text!(message, " iifname ", pods, " drop")));
-    let icmp = Name::new("guard-routes");
-    let rules = source.into_iter().chain([text!("meta l4proto != tcp jump ", icmp)]).chain(further);
-    let mut chains = vec![Item::chain(&icmp, routes.collect()), chain(CHECK_SOURCE, -300, rules.collect())];
-    if let Some(reserved) = reserved {
-        let senders = pod_interfaces().map(|pods| text!("iifname ", pods)).chain([text!("ip saddr ", cluster)]);
-        let rules = senders.map(|sender| text!(reserved, " ", sender, " ct direction original drop"));
-        // After NAT, so that no Service leads there either.
-        chains.push(chain("guard-nodes", 0, rules.collect()));
-    }
-    chains
+    let routes = pod_interfaces().flat_map(|pods| messages.map(|message| text!(message, " iifname ", pods)));
+    source.into_iter().chain([drop_any(chains, "route-messages", &text!("meta l4proto != tcp"), routes)]).collect()
+}
+
+/// The rule that keeps pods from sending `reserved`. It belongs after NAT, so that no Service leads there either.
+fn reserved_rule(chains: &mut Vec<Item>, cluster: Ipv4Net, reserved: &Text) -> Text {
+    let senders = pod_interfaces().map(|pods| text!("iifname ", pods)).chain([text!("ip saddr ", cluster)]);
+    drop_any(chains, "reserved", &text!(reserved, " ct direction original"), senders)
 }
 
 /// What must hold while [`PodRules`] and [`HostPorts`] are flushed: the limits on what pods send, and a closed tunnel.
 ///
 /// Its arguments are those of [`PodRules::new`] and [`PodRules::admit_senders`]. Run it in a process that outlives the agent.
 pub fn guard(cluster: Ipv4Net, reserved: Option<&Text>, tunnel: Option<&Text>) -> Guard {
-    let closed = tunnel.map(|tunnel| Guard::drop_unmarked("input", [tunnel.clone()]));
-    let rules = checks(cluster, reserved, loopback_rules()).into_iter().chain(closed).collect();
+    let mut chains =
+        Vec::from_iter(tunnel.into_iter().flat_map(|tunnel| Guard::drop_unmarked("input", [tunnel.clone()])));
+    let mut rules = source_rules(&mut chains);
+    rules.extend(reserved.map(|reserved| reserved_rule(&mut chains, cluster, reserved)));
+    let from_pods = || pod_interfaces().map(|pods| text!("iifname ", pods));
+    rules.push(drop_any(&mut chains, "from-loopback", &text!("ip saddr 127.0.0.0/8"), from_pods()));
+    // NAT has given the replies from a host port on loopback such an address.
+    let to_loopback = Name::new("to-loopback");
+    let requests = from_pods().map(|pods| text!(pods, " drop"));
+    chains.push(Item::chain(&to_loopback, [text!("ct direction reply return")].into_iter().chain(requests).collect()));
+    rules.push(text!("ip daddr 127.0.0.0/8 jump ", to_loopback));
+    // These checks repeat those of the other tables, so they share one base chain.
+    chains.push(arrival_chain(CHECK_SOURCE, AFTER_NAT, rules));
     let chain = Name::new(if tunnel.is_some() { GUARD_TUNNEL } else { CHECK_SOURCE });
-    Guard { name: "fairlead-pods-guard", rules, follows: PODS_TABLE, chain }
+    Guard { name: "fairlead-pods-guard", rules: chains.into_iter().collect(), follows: PODS_TABLE, chain }
 }
 
 /// Drops pods' router advertisements and redirects, and routed pods' packets with another's source address. Masquerades packets
@@ -79,8 +102,12 @@ pub struct PodRules {
 impl PodRules {
     /// `reserved` matches the nodes' own tunnel or routing traffic, which no pod may send: it would pass for a node's.
     pub fn new(cluster: Ipv4Net, masquerades: bool, reserved: Option<Text>) -> PodRules {
-        let mut table = Table::new(PODS_TABLE);
-        checks(cluster, reserved.as_ref(), Vec::new()).into_iter().for_each(|chain| table.add(chain));
+        let (mut table, mut chains) = (Table::new(PODS_TABLE), Vec::new());
+        table.add(arrival_chain(CHECK_SOURCE, BEFORE_TRACKING, source_rules(&mut chains)));
+        if let Some(reserved) = reserved {
+            table.add(arrival_chain("guard-nodes", AFTER_NAT, vec![reserved_rule(&mut chains, cluster, &reserved)]));
+        }
+        chains.into_iter().for_each(|chain| table.add(chain));
         if masquerades {
             let rule = text!(
                 "ip saddr ",
@@ -107,7 +134,7 @@ impl PodRules {
             let (hook, rule) =
                 (text!("type filter hook input priority 0"), text!(tunnel, " ip saddr != @", set, " drop"));
             self.table.add(Item::base_chain(&Name::new(GUARD_TUNNEL), hook, vec![rule]));
-            Guard::marks("input", tunnel).into_iter().for_each(|chain| self.table.add(chain));
+            Guard::marks("input", tunnel, Vec::new()).into_iter().for_each(|chain| self.table.add(chain));
         }
         let old = self.senders.replace(nodes.clone()).unwrap_or_default();
         old.difference(&nodes).for_each(|gone| self.table.remove(&Item::element(&set, text!(gone))));
@@ -229,8 +256,7 @@ fn ruleset(sandboxes: &[Sandbox]) -> Ruleset {
         }
     }
     let (mut ruleset, ports) = (Ruleset::default(), Name::new("host-ports"));
-    let early = text!("type filter hook prerouting priority -300");
-    ruleset.add(Item::base_chain(&Name::new("guard-loopback"), early, loopback_rules()));
+    ruleset.add(arrival_chain("guard-loopback", BEFORE_TRACKING, loopback_rules()));
     for (chain, hook, mut rules) in [("from-others", "prerouting", Vec::new()), ("from-node", "output", on_loopback)] {
         rules.push(text!("fib daddr type local jump ", ports));
         ruleset.add(Item::base_chain(&Name::new(chain), text!("type nat hook ", hook, " priority -90"), rules));

@@ -84,16 +84,21 @@ impl Holder {
 
 impl Guard {
     /// The chains by which the other table shows that it has checked `packets` at `hook`.
-    pub fn marks(hook: &'static str, packets: &Text) -> [Item; 2] {
-        [("mark", PRIORITY - 1), ("unmark", PRIORITY + 1)].map(|(name, priority)| {
-            late_chain(name, hook, priority, vec![text!(packets, " meta mark set meta mark ^ ", CHECKED)])
-        })
+    ///
+    /// Each base chain costs every packet some time, so the first of them can hold the `checks`, unless those read the packet's mark.
+    pub fn marks(hook: &'static str, packets: &Text, checks: Vec<Text>) -> [Item; 2] {
+        let flip = text!(packets, " meta mark set meta mark ^ ", CHECKED);
+        let first = [flip.clone()].into_iter().chain(checks).collect();
+        [late_chain("mark", hook, PRIORITY - 1, first), late_chain("unmark", hook, PRIORITY + 1, vec![flip])]
     }
 
-    /// The guard's chain that drops each of `packets` at `hook`, unless [`Guard::marks`] have seen it.
-    pub fn drop_unmarked(hook: &'static str, packets: impl IntoIterator<Item = Text>) -> Item {
-        let rules = packets.into_iter().map(|packets| text!("meta mark & ", CHECKED, " == 0 ", packets, " drop"));
-        late_chain("guard", hook, PRIORITY, rules.collect())
+    /// The guard's chains that drop each of `packets` at `hook`, unless [`Guard::marks`] have seen it.
+    pub fn drop_unmarked(hook: &'static str, packets: impl IntoIterator<Item = Text>) -> [Item; 2] {
+        let unmarked = Name::new(text!("unmarked-", hook));
+        [
+            late_chain("guard", hook, PRIORITY, vec![text!("meta mark & ", CHECKED, " == 0 goto ", unmarked)]),
+            Item::chain(&unmarked, packets.into_iter().map(|packets| text!(packets, " drop")).collect()),
+        ]
     }
 
     /// Keeps the table for as long as it is wanted and this future lives. `report` gets the current problem, if there is one.

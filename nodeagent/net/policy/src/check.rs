@@ -29,6 +29,26 @@ impl Direction {
     }
 }
 
+/// How many elements a set has room for. The kernel searches such a set faster than one that can grow, so a larger one replaces it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Size(usize);
+
+impl Size {
+    pub(crate) const MIN: usize = 64;
+
+    pub(crate) fn at_least(count: usize) -> Size {
+        Size(count.max(Size::MIN).next_power_of_two())
+    }
+
+    pub(crate) fn name(self, prefix: Text) -> Name {
+        Name::new(text!(prefix, "-", self.0))
+    }
+
+    pub(crate) fn declaration(self, element: Text) -> Text {
+        text!("type ", element, "; size ", self.0)
+    }
+}
+
 /// The packets of a connection's client, or those of its server. The latter are judged with addresses and ports swapped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Check {
@@ -56,8 +76,8 @@ impl Check {
         Name::new(text!("check-", self.name()))
     }
 
-    pub(crate) fn pods_map(self, family: Family) -> Name {
-        Name::new(text!(self.name(), "-pods-", family))
+    pub(crate) fn pods_map(self, family: Family, size: Size) -> Name {
+        size.name(text!(self.name(), "-pods-", family))
     }
 
     /// Whether the local pod has sent the packet.

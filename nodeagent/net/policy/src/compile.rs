@@ -19,10 +19,10 @@ use fairlead_typed::networking_v1::{IPBlock, NetworkPolicy, NetworkPolicyPeer, N
 use fairlead_typed::{IntOrString, Kind as _, List};
 use ipnet::IpNet;
 
-use crate::check::{Check, Direction};
+use crate::check::{Check, Direction, Size};
 use crate::pods::{self, Holders, Leases};
 use crate::ranges::{self, Range};
-use crate::{Config, guard, hooks, proxy};
+use crate::{Config, hooks, proxy};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Caches {
@@ -62,19 +62,24 @@ struct Compiler<'a> {
     /// All pods of the cluster, which only rules with selectors or named egress ports need.
     holders: &'a OnceCell<Holders>,
     named_sets: BTreeSet<Name>,
+    /// The set of each rule's selected pods, by its name without a size.
+    peer_sets: BTreeMap<Name, Name>,
     out: Compiled,
 }
 
 pub(crate) fn compile(config: &Config, proxy_ports: Option<[u16; 2]>, leases: &Leases, caches: &Caches) -> Compiled {
     let (node, holders, named_sets) = (config.node_name.as_str(), &OnceCell::new(), BTreeSet::new());
-    let mut compiler = Compiler { node, leases, caches, proxy_ports, holders, named_sets, out: Compiled::default() };
+    let (peer_sets, out) = (BTreeMap::new(), Compiled::default());
+    let mut compiler = Compiler { node, leases, caches, proxy_ports, holders, named_sets, peer_sets, out };
     let (mut compiled, mut policies) = (BTreeMap::new(), BTreeMap::new());
-    for (address, pod) in pods::holders(node, leases, &caches.pods.on_node(node)) {
+    let local = pods::holders(node, leases, &caches.pods.on_node(node));
+    let size = Size::at_least(local.len());
+    for (address, pod) in local {
         let family = Family::of(address);
         compiler.add(Item::element(&hooks::self_set(family), text!(address, " . ", address)));
         for check in Check::all() {
             let Some(pod) = &pod else {
-                compiler.add(Item::mapping(&check.pods_map(family), text!(address), text!("drop")));
+                compiler.add(Item::mapping(&check.pods_map(family, size), text!(address), hooks::deny()));
                 continue;
             };
             let (mut lines, mut is_isolated) = (Vec::new(), false);
@@ -96,13 +101,12 @@ pub(crate) fn compile(config: &Config, proxy_ports: Option<[u16; 2]>, leases: &L
                 verdict = text!("goto ", chain.name());
                 compiler.add(chain);
             }
-            compiler.add(Item::mapping(&check.pods_map(family), text!(address), verdict));
+            compiler.add(Item::mapping(&check.pods_map(family, size), text!(address), verdict));
         }
     }
     compiler.add_nodes();
     let has_isolated_pods = !compiler.out.isolated.is_empty();
-    hooks::add(&mut compiler.out.ruleset, config, has_isolated_pods);
-    guard::add_marks(&mut compiler.out.ruleset, has_isolated_pods);
+    hooks::add(&mut compiler.out.ruleset, config, has_isolated_pods, size);
     compiler.out
 }
 
@@ -210,12 +214,24 @@ impl<'a> Compiler<'a> {
         let selectors =
             peers.iter().filter(|peer| has_pods && peer.pod_selector().or(peer.namespace_selector()).is_some());
         if selectors.clone().next().is_some() {
-            self.add(Item::set(set, text!("type ", family.address_type())));
-            sets.push(text!("@", set));
+            sets.push(text!("@", self.peer_set(policy, selectors, family, set)));
         }
-        // The check of the replies shares the set.
-        let is_new = self.named_sets.insert(set.clone());
-        for peer in selectors.filter(|_| is_new) {
+        sets
+    }
+
+    /// The set of the pods that `selectors` select. The check of the replies shares it.
+    fn peer_set<'p>(
+        &mut self,
+        policy: &NetworkPolicy,
+        selectors: impl Iterator<Item = &'p NetworkPolicyPeer>,
+        family: Family,
+        prefix: &Name,
+    ) -> Name {
+        if let Some(set) = self.peer_sets.get(prefix) {
+            return set.clone();
+        }
+        let mut addresses = BTreeSet::new();
+        for peer in selectors {
             let (namespaces, mut is_selected) = (&self.caches.namespaces, BTreeMap::new());
             let selects_namespace = |name: &str| match peer.namespace_selector() {
                 Some(selector) => {
@@ -227,11 +243,16 @@ impl<'a> Compiler<'a> {
                 if *is_selected.entry(pod.namespace()).or_insert_with(|| selects_namespace(pod.namespace()))
                     && peer.pod_selector().is_none_or(|selector| selector.matches(pod.meta().labels()))
                 {
-                    self.out.ruleset.add(Item::element(set, text!(address)));
+                    addresses.insert(address);
                 }
             }
         }
-        sets
+        let size = Size::at_least(addresses.len());
+        let set = size.name(text!(prefix));
+        self.add(Item::set(&set, size.declaration(text!(family.address_type()))));
+        addresses.into_iter().for_each(|address| self.add(Item::element(&set, text!(address))));
+        self.peer_sets.insert(prefix.clone(), set.clone());
+        set
     }
 
     /// A rule without peers.

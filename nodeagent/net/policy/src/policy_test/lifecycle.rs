@@ -164,6 +164,30 @@ async fn reused_address_is_no_longer_an_allowed_peer() {
 }
 
 #[tokio::test]
+async fn pods_and_peers_outgrow_their_sets_and_shrink_again() {
+    fairlead_nft::skip_without_root!();
+    let lab = Lab::new();
+    lab.cluster.create(parse::<NetworkPolicy>(POLICY));
+    let client = lab.node.attach("pod1", &["100.64.0.3"]);
+    let mut agent = lab.start(&[lab.pod("db", SERVER, true)]);
+    agent.synced().await;
+    let others = 0..crate::check::Size::MIN;
+    for index in others.clone() {
+        lab.cluster.create(parse::<Pod>(&format!(
+            "metadata: {{name: web-{index}, labels: {{app: web}}}}\n\
+             spec: {{nodeName: here, containers: [{{name: c, image: i}}]}}\nstatus: {{podIP: 100.64.1.{index}}}"
+        )));
+    }
+    agent.admit(&lab.pod("web", "100.64.0.3", true)).await.unwrap().unwrap();
+    let large = || lab.node.shell("nft --terse list sets; nft --terse list maps").matches("size 128").count();
+    assert_eq!(large(), 17, "the maps of all checks in both families, and the peers");
+    assert!(reaches(&client, Tcp, 0, "100.64.0.2:80").await && lab.is_guarded().await);
+    others.for_each(|index| lab.cluster.force_delete::<Pod>(&format!("web-{index}")));
+    eventually("the sets are small again", async || large() == 0).await;
+    assert!(reaches(&client, Tcp, 0, "100.64.0.2:80").await && lab.is_guarded().await);
+}
+
+#[tokio::test]
 async fn restarts_let_no_packet_through_and_lose_none() {
     fairlead_nft::skip_without_root!();
     let lab = Lab::new();
