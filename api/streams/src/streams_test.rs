@@ -70,6 +70,25 @@ async fn spdy_carries_a_megabyte_both_ways_and_the_exit_code() {
     assert!(received == input);
 }
 
+#[tokio::test(start_paused = true)]
+async fn over_spdy_the_error_stream_is_unfinished_json_until_the_command_has_ended() {
+    for (outcome, expected) in [(Ok(0), "Success"), (Ok(7), "Failure"), (Err("no such file".to_owned()), "Failure")] {
+        let io = serve(&command::request_headers(), Options { stdout: true, ..Options::default() }, |_| async {
+            sleep(Duration::from_secs(1)).await;
+            outcome
+        });
+        let (mut session, connection) = Session::new(io, Role::Client, None);
+        fairlead_task::spawn(connection);
+        let mut error = session.open(&[("streamtype", "error")]).await.unwrap();
+        // The command cannot have started, since it lacks its other stream.
+        let mut message = error.reader.next().await.unwrap().to_vec();
+        assert!(serde_json::from_slice::<serde_json::Value>(&message).unwrap_err().is_eof());
+        let _stdout = session.open(&[("streamtype", "stdout")]).await.unwrap();
+        error.reader.read_to_end(&mut message).await.unwrap();
+        assert_eq!(serde_json::from_slice::<serde_json::Value>(&message).unwrap()["status"], expected);
+    }
+}
+
 /// Runs a command that writes `bytes` and exits with 7 after `seconds`, and reads its output after 100 s. Returns when, in seconds,
 /// the client has sent something.
 async fn client_frames(bytes: usize, seconds: u64) -> Vec<u64> {

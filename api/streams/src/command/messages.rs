@@ -11,6 +11,13 @@ use crate::link::Reader;
 const INTERNAL: &str = "Internal error occurred: ";
 const SIZE_MESSAGE_MAX: u64 = 256;
 
+/// Takes the place of a `Status`'s first brace over SPDY, and is sent before the command starts.
+///
+/// client-go cannot tell a cut connection from the end of a stream there, and takes an empty error stream for success. It rejects an
+/// unfinished `Status` and prints it, and it ignores this field in a finished one.
+pub(super) const STATUS_START: &str =
+    r#"{"ifNothingFollows":"the connection closed before the command's status arrived","#;
+
 /// What the server writes to the error stream: a `Status`, or before v4 only the message of a failure.
 pub(super) fn encode_outcome(outcome: &Outcome, as_status: bool) -> String {
     let (message, reason, cause) = match outcome {
@@ -34,7 +41,7 @@ pub(super) fn encode_outcome(outcome: &Outcome, as_status: bool) -> String {
 }
 
 pub(super) fn decode_outcome(message: &[u8]) -> Outcome {
-    if message.is_empty() {
+    if STATUS_START.as_bytes().starts_with(message) {
         return Err("the connection closed before the command's status arrived".to_owned());
     }
     let text = || String::from_utf8_lossy(message).into_owned();

@@ -7,7 +7,7 @@ use http::{HeaderMap, Response};
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
-use super::messages::{decode_sizes, encode_outcome};
+use super::messages::{STATUS_START, decode_sizes, encode_outcome};
 use super::{Options, Outcome, STREAM_CREATION_TIMEOUT, Streams, V4};
 use crate::link::{Duplex, Frame};
 use crate::spdy::{Role, Session};
@@ -24,8 +24,8 @@ const STREAM_TYPES: [&str; 5] = ["stdin", "stdout", "stderr", "error", "resize"]
 
 type Slots = [Option<Duplex>; 5];
 
-/// Whether a proxy has to end a request's protocol itself. Kubelets and runtimes may not know the newest one over WebSocket, and a
-/// client of SPDY takes a connection that is cut for a command that has succeeded.
+/// Whether a proxy has to end a request's protocol itself. Kubelets and runtimes may not know the newest one over WebSocket, and
+/// over SPDY they let a client take a connection that is cut for a command that has succeeded.
 pub fn needs_translation(headers: &HeaderMap) -> bool {
     offers_websocket(headers, V5) || is_spdy(headers)
 }
@@ -75,7 +75,7 @@ impl Server {
         let link = session.link();
         let wanted = [stdin, stdout, stderr, true, tty && matches!(protocol, V3 | V4)];
         let work = async {
-            if let Ok(Some(slots)) = timeout(STREAM_CREATION_TIMEOUT, collect(session, wanted)).await {
+            if let Ok(Some(slots)) = timeout(STREAM_CREATION_TIMEOUT, self.collect(session, wanted)).await {
                 self.execute(slots, run).await;
             }
         };
@@ -98,21 +98,32 @@ impl Server {
         let outcome = run(streams).await;
         let as_status = ["v4.", "v5."].iter().any(|version| self.handshake.protocol.starts_with(version));
         if let Some(mut error) = error {
+            let message = encode_outcome(&outcome, as_status);
+            let rest = if self.starts_status_early() { message.trim_prefix('{') } else { &message };
             // It fails only if the client has left.
-            drop(error.write_all(encode_outcome(&outcome, as_status).as_bytes()).await);
+            drop(error.write_all(rest.as_bytes()).await);
         }
     }
-}
 
-/// Accepts streams until all wanted ones are there; `None` if the connection ends first.
-async fn collect(mut session: Session, wanted: [bool; 5]) -> Option<Slots> {
-    let mut slots = Slots::default();
-    while slots.iter().zip(wanted).any(|(slot, is_wanted)| is_wanted && slot.is_none()) {
-        let stream = session.accept().await?;
-        let index = STREAM_TYPES.iter().position(|name| stream.header("streamtype") == Some(name));
-        if let Some(index) = index.filter(|&index| wanted[index]) {
-            slots[index] = Some(stream.duplex);
-        }
+    /// Before v4 any byte on the error stream means failure. A WebSocket's client sees a cut, and may parse each message alone.
+    fn starts_status_early(&self) -> bool {
+        !self.handshake.is_websocket && self.handshake.protocol == V4
     }
-    Some(slots)
+
+    /// Accepts streams until all wanted ones are there; `None` if the connection ends first.
+    async fn collect(&self, mut session: Session, wanted: [bool; 5]) -> Option<Slots> {
+        let mut slots = Slots::default();
+        while slots.iter().zip(wanted).any(|(slot, is_wanted)| is_wanted && slot.is_none()) {
+            let mut stream = session.accept().await?;
+            let index = STREAM_TYPES.iter().position(|name| stream.header("streamtype") == Some(name));
+            if let Some(index) = index.filter(|&index| wanted[index]) {
+                // Clients open this stream first, so they have the start by the time that they wait for output.
+                if STREAM_TYPES[index] == "error" && self.starts_status_early() {
+                    stream.duplex.writer.write_all(STATUS_START.as_bytes()).await.ok()?;
+                }
+                slots[index] = Some(stream.duplex);
+            }
+        }
+        Some(slots)
+    }
 }
