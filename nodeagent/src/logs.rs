@@ -12,7 +12,11 @@ use futures::future::BoxFuture;
 use tokio::sync::watch;
 
 use crate::Config;
+use crate::config::RuntimeChoice;
 use crate::host::NodeHost;
+
+/// A file system refuses writes somewhat before its last block is used.
+const CRI_ROOM_BYTES_MIN: u64 = 1 << 20;
 
 #[derive(Debug)]
 struct Collector(Arc<Archive>);
@@ -29,7 +33,10 @@ impl LogCollector for Collector {
 
 /// `None` if the node retains no logs. An unreadable archive must not keep it from running pods.
 pub(crate) fn open(config: &Config) -> Option<Arc<Archive>> {
-    let settings = config.logs.as_ref()?;
+    let mut settings = config.logs.clone()?;
+    if matches!(config.runtime, RuntimeChoice::Cri { .. }) {
+        settings.runtime_room_bytes_min = CRI_ROOM_BYTES_MIN;
+    }
     let opened = Archive::open(settings.clone());
     opened.inspect_err(|error| tracing::error!(path = %settings.directory.display(), %error, "cannot retain logs")).ok()
 }

@@ -182,6 +182,7 @@ impl Search {
                 Cause::NotCollected => "may be missing: a file was deleted before it was collected",
                 Cause::NotWritten => "are missing: the log says where and why",
                 Cause::NotSynced => "may be missing: the node went down before they were on its disk",
+                Cause::DiskFull => "may be missing: the runtime's disk was full",
             };
             self.warn_once(&format!("{}/{}", metadata.pod, metadata.name), &format!("before {} {what}", time(until)));
         }

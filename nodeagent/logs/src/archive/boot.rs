@@ -1,9 +1,11 @@
-//! Notices that the machine went down while logs were being collected, which loses what was not yet on the disk.
+//! Notices that the machine may have lost power while containers ran, which loses what was not yet on the disk.
 //!
-//! While an archive is open, a link in its directory names the kernel's boot ID. A crash of the agent alone leaves the same ID.
+//! A link in the archive's directory names the kernel's boot ID. Containers outlive the agent, so only an orderly shutdown of the
+//! whole machine removes it. A restart of the agent alone finds the same ID.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::{fs, io};
 
 use crate::files;
@@ -24,12 +26,18 @@ pub(super) fn mark_running(directory: &Path) -> io::Result<()> {
         return Ok(());
     }
     files::create_parent(&link)?;
-    mark_stopped(directory);
+    files::if_present(fs::remove_file(&link))?;
     symlink(boot_id(), link)?;
     fs::File::open(directory)?.sync_all()
 }
 
+/// Whether the machine is shutting down in order, which syncs its disks. Only systemd tells.
+pub(super) fn is_shutting_down() -> bool {
+    let state = || Command::new("systemctl").arg("is-system-running").output();
+    Path::new("/run/systemd/system").exists() && state().is_ok_and(|output| output.stdout == b"stopping\n")
+}
+
 /// A link that stays causes only a needless warning.
-pub(super) fn mark_stopped(directory: &Path) {
+pub(super) fn mark_shut_down(directory: &Path) {
     drop(fs::remove_file(directory.join(RUNNING)));
 }

@@ -23,8 +23,10 @@ pub(crate) enum Cause {
     NotCollected,
     /// The log itself reports a gap.
     NotWritten,
-    /// The machine went down while the agent ran.
+    /// The machine went down while the container ran, and not in a shutdown that the agent saw.
     NotSynced,
+    /// The runtime had no room for its log, and does not report what it drops.
+    DiskFull,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -159,12 +159,32 @@ async fn a_power_failure_is_reported_for_the_containers_that_were_running() {
     node.archive.stream_of(&node.log("exited"), &Metadata::default).has_exited.store(true, SeqCst);
     node.collect();
     drop(FlushOnDrop(&node.archive));
+    // The containers go on without the agent, so the power can still fail under them.
+    assert!(fs::read_link(node.archive.settings.directory.join(boot::RUNNING)).is_ok());
+    boot::mark_shut_down(&node.archive.settings.directory);
     assert!(fs::read_link(node.archive.settings.directory.join(boot::RUNNING)).is_err());
     (0..2).for_each(|_| node.crash());
     assert_eq!(node.query("*", "").await, ["deleted", "exited", "running"]);
     fail_power(&mut node);
     let warning = "lines of running/main before T may be missing: the node went down before they were on its disk";
     assert_eq!(node.query("*", "").await, ["deleted", "exited", "running", warning]);
+}
+
+#[tokio::test]
+async fn a_full_disk_is_reported_for_the_running_containers_of_a_runtime_that_drops_lines_silently() {
+    let full = Node::new(|settings| settings.runtime_room_bytes_min = u64::MAX);
+    let roomy = Node::new(|settings| settings.runtime_room_bytes_min = 1);
+    for node in [&full, &roomy] {
+        for pod in ["exited", "running"] {
+            node.start(pod);
+            node.print(pod, &[pod]);
+        }
+        node.archive.stream_of(&node.log("exited"), &Metadata::default).has_exited.store(true, SeqCst);
+        node.collect();
+    }
+    let warning = "lines of running/main before T may be missing: the runtime's disk was full";
+    assert_eq!(full.query("*", "").await, ["exited", "running", warning]);
+    assert_eq!(roomy.query("*", "").await, ["exited", "running"]);
 }
 
 #[test]

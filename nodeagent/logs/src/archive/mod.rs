@@ -63,13 +63,22 @@ pub struct Settings {
     pub age_max: Duration,
     /// Components' log files, and directories of them. They are collected only for a destination that selects them.
     pub component_logs: Vec<PathBuf>,
+    /// The runtime is taken to drop lines without a report while the disk of its logs has less room. 0 if it reports them.
+    pub runtime_room_bytes_min: u64,
 }
 
 impl Settings {
     /// 1 GiB for seven days.
     pub fn new(node: &str, directory: PathBuf) -> Settings {
         let age_max = Duration::from_secs(7 * 24 * 3600);
-        Settings { node: node.to_owned(), directory, bytes_max: 1 << 30, age_max, component_logs: Vec::new() }
+        Settings {
+            node: node.to_owned(),
+            directory,
+            bytes_max: 1 << 30,
+            age_max,
+            component_logs: Vec::new(),
+            runtime_room_bytes_min: 0,
+        }
     }
 
     /// Lines before this time have expired.
@@ -111,7 +120,9 @@ impl Drop for FlushOnDrop<'_> {
     fn drop(&mut self) {
         self.0.open_streams().iter().for_each(|stream| stream.flush(&self.0.counters));
         self.0.save_ledgers();
-        boot::mark_stopped(&self.0.settings.directory);
+        if boot::is_shutting_down() {
+            boot::mark_shut_down(&self.0.settings.directory);
+        }
     }
 }
 
@@ -265,6 +276,7 @@ impl Archive {
         }
         let mut streams = self.open_streams();
         streams.retain(|stream| stream.metadata.source.is_some_and(is_wanted));
+        self.report_full_disk(&streams);
         loop {
             streams.retain(|stream| stream.collect(&self.counters));
             if streams.is_empty() || begun.elapsed() >= PASS_TIME_MAX {
@@ -276,6 +288,19 @@ impl Archive {
             self.shrink_to(&|_| self.settings.bytes_max, Reason::BufferFull);
         }
         !streams.is_empty()
+    }
+
+    /// The logs of all pods are below one directory.
+    fn report_full_disk(&self, streams: &[Arc<Stream>]) {
+        let running =
+            streams.iter().filter(|it| it.metadata.source == Some(Source::Pods) && !it.has_exited.load(SeqCst));
+        let disk = running.clone().find_map(|stream| rustix::fs::statvfs(stream.metadata.path.parent()?).ok());
+        let room = disk.filter(|disk| disk.f_blocks > 0).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+        if room.is_some_and(|bytes| bytes < self.settings.runtime_room_bytes_min) {
+            // It can stay full until just before the next poll.
+            let until = crate::now() + POLL_PERIOD.as_nanos() as i64;
+            running.for_each(|stream| self.counters.losses.add(stream, Cause::DiskFull, until));
+        }
     }
 
     fn track_components(&self) {
