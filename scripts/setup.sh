@@ -131,14 +131,16 @@ find_missing() {
     has chromium || need chromium
     has chromedriver || need chromium-driver
     /usr/bin/python3 -c 'import selenium' 2>/dev/null || need python3-selenium
+    # The client of cli/tests/conformance.
+    /usr/bin/python3 -c 'import websocket, yaml' 2>/dev/null || need python3-{websocket,yaml}
     if [ "$what" = vm ]; then
         has qemu-system-x86_64 || need qemu-system-x86
         has debootstrap || need debootstrap
         has mke2fs || need e2fsprogs
         has ssh || need openssh-client
     fi
-    [ "$what" != conformance ] || /usr/bin/python3 -c 'import cryptography, jwt, websocket, yaml' 2>/dev/null ||
-        need python3-{cryptography,jwt,websocket,yaml}
+    [ "$what" != conformance ] || /usr/bin/python3 -c 'import cryptography, jwt' 2>/dev/null ||
+        need python3-{cryptography,jwt}
     [ "$what" != machines ] || has prometheus-node-exporter || need prometheus-node-exporter
     [ "$what" != kubeadm ] || /usr/bin/python3 -c 'import yaml' 2>/dev/null || need python3-yaml
     [ "$what" != proof ] || has jq || need jq

@@ -70,11 +70,13 @@ END
     upstream "$1" proxy kube-proxy --conntrack-max-per-core=0 --proxy-mode=nftables
 }
 
+start_mixed() { APISERVER='fairlead apiserver' start_upstream; }
+
 start_upstream() {
     start 1 'fairlead store --data-dir=/var/lib/store'
     logs 1 'ready to serve client requests'
     on 1 'fairlead components cluster --control-plane n1=10.0.0.1 --nodes n1=10.0.0.1,n2=10.0.0.2 --datastore-endpoint http://127.0.0.1:2379' >components.log
-    upstream 1 apiserver kube-apiserver $COMPACTION --feature-gates=MutatingAdmissionPolicy=true --runtime-config=admissionregistration.k8s.io/v1beta1=true
+    upstream 1 apiserver "${APISERVER:-kube-apiserver}" $COMPACTION --feature-gates=MutatingAdmissionPolicy=true --runtime-config=admissionregistration.k8s.io/v1beta1=true
     profile[1]="export KUBECONFIG=$PWD/cluster/admin.kubeconfig"
     eventually on 1 'kubectl get --raw /readyz && kubectl apply -f cluster/rights.yaml'
     upstream 1 controllers kube-controller-manager --leader-elect=false --flex-volume-plugin-dir=/var/lib/volume-plugins
@@ -94,6 +96,7 @@ push_images
 eventually prints 1 "$READY_NODES" 'n1 n2'
 eventually prints 1 "kubectl get nodes -o jsonpath='{..taints}'" ''
 # Debian has no CoreDNS, and image volumes need containerd 2.1.
-[ "$1" = ours ] || set -- "$@" --without=dns --without=image-volumes
+[ "$1" = ours ] || set -- "$@" --without=dns --without=image-volumes --without=our-cluster
+[ "$1" != upstream ] || set -- "$@" --without=our-apiserver
 shift
 on 1 "/usr/bin/python3 -B $SUITE/main.py ${*@Q}" || exit 1

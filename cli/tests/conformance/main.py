@@ -9,6 +9,7 @@ import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 
+import notation
 import yaml
 from client import Cluster
 from exceptions import check_exceptions, is_exception
@@ -46,23 +47,33 @@ def run(cluster, case):
             with t.cleanup:
                 case.run(t)
     except Exception as error:
-        frames = [frame for frame in traceback.extract_tb(error.__traceback__) if '/cases/' in frame.filename]
+        frames = [frame for frame in traceback.extract_tb(error.__traceback__) if re.search('/(cases|regressions)/', frame.filename)]
         places = ' '.join(f'{pathlib.Path(frame.filename).name}:{frame.lineno}' for frame in frames)
         result, detail = 'FAILED', f'    {places}: {type(error).__name__}: {str(error):.1000}\n'
     print(f'{result}: {title(case)} ({time.monotonic() - started:.0f} s)\n{detail}', end='', flush=True)
     return ['exception' if result == 'passed' and is_exception(case.file, entry) else result for entry in case.entries]
 
 
+def import_cases(directory):
+    for file in sorted(pathlib.Path(__file__).parent.glob(f'{directory}/*.py')):
+        importlib.import_module(f'{directory}.{file.stem}')
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument('only', nargs='?', default='', help='a regular expression for the titles of the cases to run')
     parser.add_argument('--jobs', type=int, default=16, help='cases at a time, besides the slow ones')
-    parser.add_argument('--without', action='append', default=[], choices=['dns', 'image-volumes'], help='what the cluster lacks')
+    parser.add_argument('--without', action='append', default=[], choices=['dns', 'image-volumes', 'our-apiserver', 'our-cluster'], help='what the cluster lacks')
+    parser.add_argument('--regressions', action='store_true', help='run the cases for faults of earlier releases instead')
+    parser.add_argument('--patience', type=int, default=notation.PATIENCE, help='seconds that a wait may take')
     parser.add_argument('--list', type=pathlib.Path, help='only compare the cases with this conformance.yaml')
     options = parser.parse_args()
-    for file in sorted(pathlib.Path(__file__).parent.glob('cases/*.py')):
-        importlib.import_module(f'cases.{file.stem}')
+    notation.PATIENCE = options.patience
+    import_cases('cases')
     check_exceptions(CASES)
+    if options.regressions:
+        CASES.clear()
+        import_cases('regressions')
     if options.list:
         return check_list(options.list)
 

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Runs the cases on two machines of ../machines, with our programs or with upstream's. Needs root.
+# Runs the cases on two machines of ../machines, with our programs, with upstream's, or with upstream's around our apiserver. Needs root.
 #
-#     FAIRLEAD_BIN=PROGRAM FAIRLEAD_KUBERNETES_BIN=DIRECTORY run.sh ours|upstream [ARGUMENT OF main.py...]
+#     FAIRLEAD_BIN=PROGRAM FAIRLEAD_KUBERNETES_BIN=DIRECTORY run.sh ours|upstream|mixed [ARGUMENT OF main.py...]
 #
 # FAIRLEAD_KEEP=1 keeps the files and logs.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
-[[ ${1:-} =~ ^(ours|upstream)$ ]] || { echo 'the first argument must be ours or upstream' >&2; exit 1; }
+[[ ${1:-} =~ ^(ours|upstream|mixed)$ ]] || { echo 'the first argument must be ours, upstream or mixed' >&2; exit 1; }
 : "${FAIRLEAD_BIN:?}" "${FAIRLEAD_KUBERNETES_BIN:?}"
 top=$(mktemp -d -t fairlead-conformance-XXXXXX)
 
