@@ -1,5 +1,7 @@
 //! The record of a Node's deletion, on every way by which a Node is removed.
 
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::{ConfigMap, Node};
 use fairlead_typed::well_known::{NODE_KEY, NodeDeletion, SETTINGS};
 
 use crate::endpoints::testing::Server;
@@ -35,15 +37,32 @@ async fn the_record_is_stored_before_the_node_goes_and_withdraws_the_last_admiss
     let server = launched().await;
     for target in ["/a", "", "/a?gracePeriodSeconds=0"] {
         let uid = register(&server, "").await;
+        // Only the first record waits for the removal.
+        let uid = (target == "/a").then_some(uid);
         let mut watch = server.watch(&format!("{NODES}?watch=1")).await;
         assert_eq!(watch.short().await, "ADDED a");
         assert_eq!(server.send(&format!("DELETE {NODES}{target}"), &[], "").await.code, 200);
         let (record, gone) = (record(&server).await.unwrap(), watch.next().await.unwrap());
-        assert_eq!((&record["data"]["uid"], record["data"].get("key")), (&uid, None), "{target}");
+        assert_eq!((record["data"].get("uid"), record["data"].get("key")), (uid.as_ref(), None), "{target}");
         let revision =
             |of: &serde_json::Value| of["metadata"]["resourceVersion"].as_str().unwrap().parse::<u64>().unwrap();
         assert!(gone["type"] == "DELETED" && revision(&record) < revision(&gone["object"]), "{gone}");
         patch(&server, &format!("{MAPS}/{}", NodeDeletion::name("a")), r#"{"data": {"key": "k"}}"#).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removal_that_fails_after_its_record_revives_no_earlier_certificate() {
+    let server = launched().await;
+    for has_earlier_deletion in [false, true, true] {
+        let mut node = Node::named("", "a");
+        node.meta_mut().set_uid(register(&server, "").await.as_str().unwrap());
+        assert_eq!(server.send(&format!("DELETE {NODES}/a"), &[], "").await.code, 200);
+        let (data, mut stored) = (record(&server).await.unwrap()["data"].take(), ConfigMap::default());
+        stored.set_data(data.as_object().unwrap().iter().map(|(name, value)| (name.as_str(), value.as_str().unwrap())));
+        // After a failed removal, certificates are judged by this record and the Node that is still there.
+        assert_eq!(NodeDeletion::read(&stored).is_in_effect(Some(&node)), has_earlier_deletion);
+        assert!(NodeDeletion::read(&stored).is_in_effect(None));
     }
 }
 

@@ -1,6 +1,7 @@
 //! Records a Node's deletion before the Node is removed, so that no Node goes without ending its certificates.
 //!
 //! Only a cluster of `fairlead server` keeps such records, because only there is a machine admitted for the name again.
+//! A record that is in effect stays so. A further deletion of that name therefore names no UID, and takes effect before the removal.
 //! The record's own annotation [`NODE_KEY`] lists the keys that deletions have revoked, newest first and separated by spaces.
 
 use std::sync::Weak;
@@ -73,7 +74,11 @@ impl Store {
                 Some(_) => stores.get_live(&NODES, "", &place.name).await?,
                 None => None,
             };
-            revoke_keys(&mut record, node.as_deref().map(Node::from_ref));
+            let node = node.as_deref().map(Node::from_ref);
+            // A record with this Node's UID would have no effect until the removal, which can still fail.
+            let replaces_one_in_effect = old.is_some() && NodeDeletion::read(&record).is_in_effect(node);
+            let uid = uid.filter(|_| !replaces_one_in_effect);
+            revoke_keys(&mut record, node);
             NodeDeletion { uid, time: Some(self.now().seconds), key: None }.write(&mut record);
             let written = match old {
                 Some(_) => stores.update(&CONFIG_MAPS, "", record.into_object()).await,
