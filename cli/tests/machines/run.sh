@@ -17,7 +17,7 @@ readonly here namespaces=(--net --uts --mount --pid --fork --mount-proc --kill-c
 if [ $# = 0 ]; then
     set -- store agents failures servers changes clock dev logs monitoring features node production rotation account-key archive k3s \
         readme external components released datastore swap chaos listwatch restart federation policies webhook outages tunnel \
-        cuts cuts-two addresses pool former-servers upgrade upgrade-tenants rolling cuts-mixed
+        cuts cuts-two addresses links saved-files pool defaults former-servers upgrade upgrade-tenants rolling cuts-mixed
 fi
 [ -n "${FAIRLEAD_BIN:-}${FAIRLEAD_PACKAGE:-}" ] || { echo 'set FAIRLEAD_BIN or FAIRLEAD_PACKAGE' >&2; exit 1; }
 PATH=${FAIRLEAD_KUBERNETES_BIN:+$FAIRLEAD_KUBERNETES_BIN:}$PATH:/usr/sbin
@@ -37,6 +37,7 @@ fi
 [[ " $* " != *' cuts-kube-proxy '* ]] || type kube-proxy iptables &>/dev/null || cannot_run 'there is no kube-proxy or no iptables'
 [[ ! " $* " =~ \ (logs|swap)\  ]] || command -v containerd >/dev/null || cannot_run 'there is no containerd'
 [[ ! " $* " =~ \ (archive|s3)\  ]] || command -v zstd >/dev/null || cannot_run 'there is no zstd'
+[[ " $* " != *' defaults '* ]] || type jq perl &>/dev/null || cannot_run 'there is no jq or no perl'
 [[ " $* " != *' node '* ]] || type dig dnsmasq &>/dev/null || cannot_run 'there is no dig or no dnsmasq'
 [[ ! " $* " =~ \ (features|kubelet|restart)\  ]] || reason=$(PATH=$PATH:/usr/local/go/bin "$here/../../../scripts/setup.sh" check-go 2>&1) ||
     cannot_run "$reason"
