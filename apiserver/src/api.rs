@@ -20,6 +20,7 @@ use http::{HeaderValue, Request, Response, StatusCode};
 use crate::answer::Answer;
 use crate::call::Call;
 use crate::discovery::{self, Discovery};
+use crate::endpoints::budget::Budget;
 use crate::endpoints::parameters::Parameters;
 use crate::endpoints::{self, Ask, respond};
 use crate::handler::Handler;
@@ -62,6 +63,7 @@ pub struct Api {
     parts: Arc<Parts>,
     discovery: Arc<Discovery>,
     openapi: Arc<OpenApi>,
+    budget: Budget,
 }
 
 impl Api {
@@ -69,7 +71,12 @@ impl Api {
     pub fn new(parts: Parts) -> Api {
         let discovery = Discovery::new(parts.discovery.clone(), parts.stores.resources().clone());
         let openapi = OpenApi::new(Arc::clone(&parts.stores), parts.discovery.others.clone());
-        Api { parts: Arc::new(parts), discovery: Arc::new(discovery), openapi: Arc::new(openapi) }
+        Api {
+            parts: Arc::new(parts),
+            discovery: Arc::new(discovery),
+            openapi: Arc::new(openapi),
+            budget: Budget::new(),
+        }
     }
 
     async fn answer(&self, ask: &Ask, body: Body) -> Result<Response<Body>, Status> {
@@ -127,8 +134,8 @@ impl Handler for Api {
         let upgrade = head.extensions.get::<hyper::upgrade::OnUpgrade>().cloned();
         let permit = crate::filters::permit::Permit::of(&head.extensions);
         let (api, method, uri, headers) = (Arc::clone(&self.parts), head.method, head.uri, head.headers);
-        let custom_store = std::sync::OnceLock::new();
-        let ask = Ask { api, info, user, call, method, uri, headers, parameters, upgrade, permit, custom_store };
+        let (custom_store, share) = (std::sync::OnceLock::new(), self.budget.share());
+        let ask = Ask { api, info, user, call, method, uri, headers, parameters, upgrade, permit, custom_store, share };
         let answer = self.answer(&ask, body).await;
         answer.unwrap_or_else(|status| respond::status(&ask.headers, &ask.parameters, &status))
     }

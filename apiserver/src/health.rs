@@ -74,8 +74,11 @@ impl Health {
 
     /// Adds the optional checks of the store.
     pub(crate) fn with_store(self, member: EtcdMember) -> Health {
-        let alarms = checks::EtcdAlarms { client: member.client.clone(), timeout: member.timeout };
-        self.with_optional(Arc::new(member)).with_optional(Arc::new(alarms))
+        let status = |name, judge| {
+            Arc::new(checks::EtcdStatus { name, judge, client: member.client.clone(), timeout: member.timeout })
+        };
+        let (alarms, space) = (status("etcd-alarms", checks::has_no_alarm), status("etcd-space", checks::has_space));
+        self.with_optional(Arc::new(member)).with_optional(alarms).with_optional(space)
     }
 
     fn with_optional(mut self, check: Arc<dyn Check>) -> Health {

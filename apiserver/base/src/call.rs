@@ -24,6 +24,9 @@ pub struct End {
     pub is_whole: bool,
 }
 
+/// The headers of a response have room for no more warnings.
+const WARNINGS_MAX: usize = 4_096;
+
 type AtEnd = Box<dyn FnOnce(End) + Send>;
 
 #[derive(Default)]
@@ -63,7 +66,7 @@ impl Call {
     /// Tells the client something though its request goes through. Twice the same is once.
     pub fn warn(&self, text: impl Into<String>) {
         let (text, mut notes) = (text.into(), self.notes());
-        if !text.is_empty() && !notes.warnings.contains(&text) {
+        if !text.is_empty() && notes.warnings.len() < WARNINGS_MAX && !notes.warnings.contains(&text) {
             notes.warnings.push(text);
         }
     }

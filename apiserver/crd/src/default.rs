@@ -33,37 +33,64 @@ fn rejects_null(schema: &Schema) -> bool {
 }
 
 /// Fills in defaults; null where there may be none counts as absent. Says whether anything has changed: never the second time.
-pub(crate) fn fill(fields: &mut Map, schema: &Schema, nulls: Nulls) -> bool {
-    let mut has_changed = false;
-    for (name, property) in &schema.properties {
-        let is_absent = fields.get(name).is_none_or(|value| *value == Value::Null && !property.nullable);
-        if let Some(default) = property.default.as_ref().filter(|_| is_absent) {
-            fields.insert(name.clone(), default.clone());
-            has_changed = true;
-        }
-    }
-    fields.retain(|name, value| {
-        let Some(schema) = schema.field(name) else { return true };
-        has_changed |= within(value, schema, nulls);
-        let stays = *value != Value::Null || schema.nullable || nulls == Nulls::Keep && rejects_null(schema);
-        has_changed |= !stays;
-        stays
-    });
-    has_changed
+///
+/// `None`, with only some filled in, if the defaults take more than `bytes_max` as JSON: every item of a long list gets a copy.
+pub(crate) fn fill(fields: &mut Map, schema: &Schema, nulls: Nulls, bytes_max: usize) -> Option<bool> {
+    let mut filling = Filling { nulls, room: Some(bytes_max), has_changed: false };
+    filling.map(fields, schema);
+    filling.room.map(|_| filling.has_changed)
 }
 
-fn within(value: &mut Value, schema: &Schema, nulls: Nulls) -> bool {
-    let stands_in = schema.default.as_ref().filter(|_| *value == Value::Null && !schema.nullable);
-    let is_new = stands_in.is_some();
-    if let Some(default) = stands_in {
-        *value = default.clone();
+struct Filling {
+    nulls: Nulls,
+    /// The bytes that defaults may still take; `None` once one has not fitted.
+    room: Option<usize>,
+    has_changed: bool,
+}
+
+impl Filling {
+    fn copy(&mut self, name: &str, default: &Value) -> Option<Value> {
+        self.room = self.room?.checked_sub(name.len() + bytes_min(default));
+        self.has_changed = true;
+        self.room.map(|_| default.clone())
     }
-    is_new
-        | match (value, &schema.items) {
-            (Value::Map(fields), _) => fill(fields, schema, nulls),
-            (Value::List(elements), Some(items)) => {
-                elements.iter_mut().fold(false, |has_changed, element| within(element, items, nulls) | has_changed)
+
+    fn map(&mut self, fields: &mut Map, schema: &Schema) {
+        for (name, property) in &schema.properties {
+            let is_absent = fields.get(name).is_none_or(|value| *value == Value::Null && !property.nullable);
+            if let Some(default) = property.default.as_ref().filter(|_| is_absent).and_then(|it| self.copy(name, it)) {
+                fields.insert(name.clone(), default);
             }
-            _ => false,
         }
+        fields.retain(|name, value| {
+            let Some(schema) = schema.field(name) else { return true };
+            self.value(value, schema);
+            let stays = *value != Value::Null || schema.nullable || self.nulls == Nulls::Keep && rejects_null(schema);
+            self.has_changed |= !stays;
+            stays
+        });
+    }
+
+    fn value(&mut self, value: &mut Value, schema: &Schema) {
+        let stands_in = schema.default.as_ref().filter(|_| *value == Value::Null && !schema.nullable);
+        if let Some(default) = stands_in.and_then(|default| self.copy("", default)) {
+            *value = default;
+        }
+        match (value, &schema.items) {
+            (Value::Map(fields), _) => self.map(fields, schema),
+            (Value::List(elements), Some(items)) => elements.iter_mut().for_each(|element| self.value(element, items)),
+            _ => {}
+        }
+    }
+}
+
+/// The least that a value takes as JSON, with its separator.
+fn bytes_min(value: &Value) -> usize {
+    2 + match value {
+        Value::String(text) => text.len(),
+        Value::Raw(text) => text.len().saturating_sub(1),
+        Value::List(items) => items.iter().map(bytes_min).sum(),
+        Value::Map(fields) => fields.iter().map(|(name, value)| name.len() + bytes_min(value)).sum(),
+        _ => 0,
+    }
 }

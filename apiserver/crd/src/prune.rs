@@ -15,50 +15,68 @@ fn is_of_every_resource(name: &str) -> bool {
     matches!(name, "apiVersion" | "kind" | "metadata")
 }
 
+/// No further unknown field is reported once their paths take this much. One long key is a part of all paths below it.
+const UNKNOWN_BYTES_MAX: usize = 64 << 10;
+
 /// Takes out unknown fields and tells which; sorted.
 pub(crate) fn prune(fields: &mut Map, schema: &Schema) -> Vec<String> {
-    let mut unknown = Vec::new();
-    map(fields, Some(schema), schema.preserves, "", &mut unknown);
-    unknown.sort();
-    unknown
+    let mut pruning = Pruning::default();
+    pruning.map(fields, Some(schema), schema.preserves);
+    pruning.unknown.sort();
+    pruning.unknown
 }
 
-fn value(value: &mut Value, schema: Option<&Schema>, path: &str, unknown: &mut Vec<String>) {
-    let keeps = schema.is_some_and(|schema| schema.preserves);
-    match value {
-        Value::Map(fields) => map(fields, schema, keeps, path, unknown),
-        Value::List(elements) => {
-            let items = schema.and_then(|schema| schema.items.as_deref());
-            if keeps && items.is_none() {
-                return;
+#[derive(Default)]
+struct Pruning {
+    /// Of the value at hand.
+    path: String,
+    unknown: Vec<String>,
+    unknown_bytes: usize,
+}
+
+impl Pruning {
+    fn value(&mut self, value: &mut Value, schema: Option<&Schema>) {
+        let keeps = schema.is_some_and(|schema| schema.preserves);
+        match value {
+            Value::Map(fields) => self.map(fields, schema, keeps),
+            Value::List(elements) => {
+                let (items, parent) = (schema.and_then(|schema| schema.items.as_deref()), self.path.len());
+                if keeps && items.is_none() {
+                    return;
+                }
+                for (at, element) in elements.iter_mut().enumerate() {
+                    self.path.push_str(&format!("[{at}]"));
+                    self.value(element, items);
+                    self.path.truncate(parent);
+                }
             }
-            for (at, element) in elements.iter_mut().enumerate() {
-                self::value(element, items, &format!("{path}[{at}]"), unknown);
-            }
+            _ => {}
         }
-        _ => {}
     }
-}
 
-fn map(fields: &mut Map, schema: Option<&Schema>, keeps: bool, path: &str, unknown: &mut Vec<String>) {
-    fields.retain(|name, field| {
-        let is_own = schema.is_some_and(|schema| schema.is_resource) && is_of_every_resource(name);
-        if is_own {
-            return true;
-        }
-        let at = || if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
-        match schema.map(|schema| (schema.properties.get(name), &schema.others)) {
-            Some((Some(property), _)) => value(field, Some(property), &at(), unknown),
-            Some((None, Others::Of(others))) => value(field, Some(others), &at(), unknown),
-            Some((None, Others::Any)) => value(field, None, &at(), unknown),
-            _ if keeps => {}
-            _ => {
-                unknown.push(at());
-                return false;
+    fn map(&mut self, fields: &mut Map, schema: Option<&Schema>, keeps: bool) {
+        let parent = self.path.len();
+        fields.retain(|name, field| {
+            let is_own = schema.is_some_and(|schema| schema.is_resource) && is_of_every_resource(name);
+            if is_own {
+                return true;
             }
-        }
-        true
-    });
+            self.path.extend([if parent == 0 { "" } else { "." }, name]);
+            let mut stays = true;
+            match schema.map(|schema| (schema.properties.get(name), &schema.others)) {
+                Some((Some(property), _)) => self.value(field, Some(property)),
+                Some((None, Others::Of(others))) => self.value(field, Some(others)),
+                Some((None, Others::Any)) => self.value(field, None),
+                _ => stays = keeps,
+            }
+            if !stays && self.unknown_bytes < UNKNOWN_BYTES_MAX {
+                self.unknown_bytes += self.path.len();
+                self.unknown.push(self.path.clone());
+            }
+            self.path.truncate(parent);
+            stays
+        });
+    }
 }
 
 /// Makes the metadata of a resource, and of all resources within it, canonical, and tells unknown fields in them.

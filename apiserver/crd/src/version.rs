@@ -15,6 +15,9 @@ use crate::rules::{Rules, Seen, Whole};
 use crate::schema::Schema;
 use crate::{default, embedded, lists, prune, validate};
 
+/// What defaults may add to the object of a request. With more, it would not fit into the body of an update.
+const DEFAULTS_BYTES_MAX: usize = 3 << 20;
+
 const REPLICAS_MAX: i64 = i32::MAX as i64;
 
 /// Where an object keeps what its `scale` subresource shows, as paths of names.
@@ -126,7 +129,7 @@ impl Version {
     /// The same for an object of a request; makes its metadata canonical, and fills in what is absent.
     ///
     /// # Errors
-    /// That a field of the metadata is of another type.
+    /// That a field of the metadata is of another type, or that the defaults make the object too large.
     pub fn conform(&self, object: &mut Object) -> Result<Vec<String>, String> {
         self.conform_with(object, Nulls::Drop)
     }
@@ -145,13 +148,15 @@ impl Version {
     fn conform_with(&self, object: &mut Object, nulls: Nulls) -> Result<Vec<String>, String> {
         let mut unknown = self.prune(object);
         prune::coerce_resource(&mut object.fields, &self.schema, &mut unknown)?;
-        default::fill(&mut object.fields, &self.schema, nulls);
+        default::fill(&mut object.fields, &self.schema, nulls, DEFAULTS_BYTES_MAX).ok_or_else(|| {
+            format!("the object is too large: its defaults take more than {DEFAULTS_BYTES_MAX} bytes")
+        })?;
         Ok(unknown)
     }
 
     /// Fills in what is absent; whether anything was.
     pub fn fill(&self, object: &mut Object) -> bool {
-        default::fill(&mut object.fields, &self.schema, Nulls::Drop)
+        default::fill(&mut object.fields, &self.schema, Nulls::Drop, usize::MAX) != Some(false)
     }
 
     /// What is wrong with an object, or with a change of `old`; with `status` alone if only that is written.

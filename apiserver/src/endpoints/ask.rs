@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use axum::body::Body;
+use bytes::Bytes;
 use fairlead_api::gvk::{GroupResource, GroupVersion, GroupVersionKind};
 use fairlead_api::managed_fields;
 use fairlead_api::schema::Definition;
@@ -12,15 +13,16 @@ use fairlead_api::user::User;
 use fairlead_client::planted::{self, Bug};
 use fairlead_client::rest::{FENCE_HEADER, FENCE_HOLDER_HEADER};
 use fairlead_kinds::Part;
-use http::header::USER_AGENT;
+use http::header::{CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, Method, Response, Uri};
 
+use super::budget::Share;
 use super::negotiate::{Offer, header, negotiate};
 use super::owners::Owner;
 use super::parameters::{Parameters, WriteOptions};
 use super::parts::{binding, components, connect, eviction, scale};
 use super::show::Showing;
-use super::{create, delete, get, list, patch, update, watch};
+use super::{create, decode, delete, get, list, patch, update, watch};
 use crate::api::Parts;
 use crate::call::Call;
 use crate::crd;
@@ -49,6 +51,8 @@ pub(crate) struct Ask {
     pub(crate) permit: crate::filters::permit::Permit,
     /// The store that a custom resource was resolved with. The request keeps it, even if the CRD changes.
     pub(crate) custom_store: OnceLock<Arc<Store>>,
+    /// Of the memory for decoded bodies.
+    pub(crate) share: Share,
 }
 
 /// What a path in a known group does not lead to; the words are the generic ones.
@@ -141,6 +145,13 @@ impl Ask {
         let store = self.custom_store.get().filter(|_| is_create)?;
         let why = store.model().takes_new().err()?;
         Some(Status::forbidden(&definition.resource.group_resource(), "", why))
+    }
+
+    /// All of the request's body, once there is memory to decode it.
+    pub(crate) async fn read(&self, body: Body) -> Result<Bytes, Status> {
+        let bytes = decode::read(body).await?;
+        self.share.reserve(&bytes, &header(&self.headers, CONTENT_TYPE).to_ascii_lowercase()).await?;
+        Ok(bytes)
     }
 
     /// The store of a resource.

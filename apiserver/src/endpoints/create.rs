@@ -16,7 +16,7 @@ use crate::registry::{conversions, metadata};
 pub(crate) async fn create(ask: &Ask, definition: &Definition, body: Body) -> Result<Response<Body>, Status> {
     let showing = ask.showing(definition, false)?;
     let form = body_form(&ask.headers)?;
-    let bytes = decode::read(body).await?;
+    let bytes = ask.read(body).await?;
     let options = WriteOptions::read(&ask.parameters, "CreateOptions", Vec::new())?;
     let terms = ask.terms(Part::Main, &options)?;
     let mut place = ask.place(&showing.kind);
@@ -32,6 +32,7 @@ pub(crate) async fn create(ask: &Ask, definition: &Definition, body: Body) -> Re
     let model = &**showing.store.model();
     let created = conversions::within_write(model, async {
         let object = conversions::run(model, read).await?;
+        ask.share.settle(&object);
         place.name = object.name().to_owned();
         if place.namespace.is_empty() && definition.resource.name == "namespaces" {
             place.namespace.clone_from(&place.name);
@@ -53,7 +54,7 @@ pub(crate) async fn answered(
     let wish = negotiate(&ask.headers, &ask.parameters, Offer { protobuf: true, table: false }, false)?;
     let part = definition.resource.subresource(&ask.info.subresource);
     let kind = part.map_or(&definition.resource.kind, |part| &part.kind);
-    let (form, bytes) = (body_form(&ask.headers)?, decode::read(body).await?);
+    let (form, bytes) = (body_form(&ask.headers)?, ask.read(body).await?);
     let options = WriteOptions::read(&ask.parameters, "CreateOptions", Vec::new())?;
     let terms = ask.terms(Part::Main, &options)?;
     let mut object = decode::object(&bytes, form, kind, options.validation, &terms)?;

@@ -15,7 +15,7 @@ use fairlead_kinds::{Part, Strategy};
 use http::Response;
 
 use super::parameters::{ReadOptions, WriteOptions, dry_run_errors, invalid};
-use super::{Ask, decode, negotiate, respond};
+use super::{Ask, negotiate, respond};
 use crate::registry::deletion::{Dependents, Options};
 use crate::registry::terms::Terms;
 
@@ -70,7 +70,7 @@ fn warn(ask: &Ask, strategy: &dyn Strategy, options: &Options) {
 
 /// What is asked for, on which terms, and what the old `orphanDependents` says.
 async fn options(ask: &Ask, body: Body) -> Result<(Options, Terms, Option<bool>), Status> {
-    let bytes = decode::read(body).await?;
+    let bytes = ask.read(body).await?;
     let map = if bytes.is_empty() { from_query(ask)? } else { from_body(ask, &bytes)? };
     let (options, dry_run) = read(&map)?;
     let write = WriteOptions { dry_run, validation: Strictness::Ignore, manager: String::new() };

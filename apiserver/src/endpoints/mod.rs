@@ -9,6 +9,7 @@
 //! Source: apiserver `pkg/endpoints`.
 
 mod ask;
+pub(crate) mod budget;
 mod create;
 pub(crate) mod decode;
 mod delete;

@@ -55,7 +55,7 @@ pub(crate) async fn patch(
 ) -> Result<Response<Body>, Status> {
     let kind = kind(ask, definition)?;
     let showing = ask.showing(definition, false)?;
-    let bytes = decode::read(body).await?;
+    let bytes = ask.read(body).await?;
     let options = options(&ask.parameters, kind)?;
     let (terms, place) = (ask.terms(part, &options)?, ask.place(&showing.kind));
     let owner = ask.owner(&showing.store, &showing.kind, part, &options);
@@ -69,9 +69,10 @@ pub(crate) async fn patch(
         }
         _ => Box::new(move |old| patching.patched(old, &bytes)),
     };
+    let source = |old: Option<&Arc<Object>>| source(old).inspect(|object| ask.share.settle(object));
     let conditions = Conditions { uid: None, creates: kind == Kind::Apply };
     let patched = async {
-        let (updated, is_created) = showing.store.update(&place, &terms, conditions, &*source).await?;
+        let (updated, is_created) = showing.store.update(&place, &terms, conditions, &source).await?;
         respond::output(&showing, &ask.parameters, if is_created { 201 } else { 200 }, updated).await
     };
     conversions::within_write(&**showing.store.model(), patched).await

@@ -21,7 +21,7 @@ pub(crate) async fn update(
     body: Body,
 ) -> Result<Response<Body>, Status> {
     let showing = ask.showing(definition, false)?;
-    let bytes = decode::read(body).await?;
+    let bytes = ask.read(body).await?;
     let options = WriteOptions::read(&ask.parameters, "UpdateOptions", Vec::new())?;
     let form = super::negotiate::body_form(&ask.headers)?;
     let terms = ask.terms(part, &options)?;
@@ -37,6 +37,7 @@ pub(crate) async fn update(
     let model = &**showing.store.model();
     let updated = conversions::within_write(model, async {
         let object = conversions::run(model, read).await?;
+        ask.share.settle(&object);
         let uid = (!object.uid().is_empty()).then(|| object.uid().to_owned());
         let source = |old: Option<&Arc<Object>>| {
             let mut object = object.clone();

@@ -82,6 +82,7 @@ pub(crate) async fn watch(ask: &Ask, definition: &Definition) -> Result<Response
     let is_past_state = !has_end && matches!(from, WatchFrom::After(_));
     let watching = Watching {
         tenancy: Tenancy::of(ask).filter(|_| is_past_state && asked > 0),
+        has_begun: false,
         watch,
         showing,
         include,
@@ -124,8 +125,9 @@ fn life(least: Duration, random: u128) -> Duration {
 /// A watch that is being served.
 struct Watching {
     watch: Box<dyn Watch>,
-    /// Until the first change of a watch that resumes. All later ones are of the same namespace.
+    /// Until a watch that resumes has reached the present namespace. All later changes are of that one.
     tenancy: Option<Tenancy>,
+    has_begun: bool,
     showing: Showing,
     include: Include,
     has_told_columns: bool,
@@ -142,13 +144,30 @@ struct Watching {
 
 impl Watching {
     async fn next(mut self: Box<Self>) -> Option<(Result<Bytes, Infallible>, Box<Self>)> {
+        let refusal = |status: Status| if status.code == 410 { status } else { not_ready() };
+        if !std::mem::replace(&mut self.has_begun, true)
+            && let Some(tenancy) = self.tenancy.take()
+        {
+            let begins_in_present = Box::pin(tenancy.begins_in_present(Revision::new(self.asked))).await;
+            match begins_in_present {
+                Ok(is_present) => self.tenancy = (!is_present).then_some(tenancy),
+                Err(status) => return self.fail(&refusal(status)),
+            }
+        }
         while !self.is_over {
             let event = self.event().await?;
             if let Ok(Event::Added(object) | Event::Modified(object) | Event::Deleted(object)) = &event
                 && let Some(tenancy) = self.tenancy.take()
-                && let Err(status) = Box::pin(tenancy.check(object.revision)).await
             {
-                return self.fail(&if status.code == 410 { status } else { not_ready() });
+                let is_present = Box::pin(tenancy.is_present_change(object.revision)).await;
+                match is_present {
+                    Ok(true) => {}
+                    Ok(false) => {
+                        self.tenancy = Some(tenancy);
+                        continue;
+                    }
+                    Err(status) => return self.fail(&refusal(status)),
+                }
             }
             match event {
                 Ok(Event::Bookmark { .. }) if !self.has_bookmarks => {}

@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use fairlead_api::text::quote;
+use fairlead_client::etcd::pb::StatusResponse;
 use fairlead_client::etcd::{Client, kv};
 use http::Request;
 use tokio_util::sync::CancellationToken;
@@ -181,32 +182,57 @@ impl Check for EtcdMember {
     }
 }
 
-/// Whether a member's status is free of errors, such as an alarm. `fairlead why` and the dashboard parse its failure.
+/// Judges the status of one member of the store.
 #[derive(Debug)]
-pub(crate) struct EtcdAlarms {
+pub(crate) struct EtcdStatus {
+    pub(crate) name: &'static str,
+    pub(crate) judge: fn(&StatusResponse) -> Result<(), String>,
     pub(crate) client: Client,
     pub(crate) timeout: Duration,
 }
 
 #[async_trait]
-impl Check for EtcdAlarms {
+impl Check for EtcdStatus {
     fn name(&self) -> &str {
-        "etcd-alarms"
+        self.name
     }
 
     async fn check(&self) -> Result<(), String> {
         match tokio::time::timeout(self.timeout, self.client.status()).await {
-            Ok(Ok(status)) if status.errors.is_empty() => Ok(()),
-            Ok(Ok(status)) => Err(format!("the store reports:\n{}", status.errors.join("\n"))),
+            Ok(Ok(status)) => (self.judge)(&status),
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err("timed out waiting for the status of a member of the store".into()),
         }
     }
 }
 
+/// Fails if the member reports an error, such as an alarm. `fairlead why` and the dashboard parse the failure.
+pub(crate) fn has_no_alarm(status: &StatusResponse) -> Result<(), String> {
+    if status.errors.is_empty() { Ok(()) } else { Err(format!("the store reports:\n{}", status.errors.join("\n"))) }
+}
+
+/// Fails if less than a tenth of the quota is free. etcd before 3.6 does not report its quota. The storage version migrator
+/// parses the failure.
+pub(crate) fn has_space(status: &StatusResponse) -> Result<(), String> {
+    let (used, quota) = (status.db_size_in_use, status.db_size_quota);
+    match quota > 0 && used > quota / 10 * 9 {
+        true => Err(format!("the store is nearly full: it uses over 90 % of its quota of {} MiB", quota >> 20)),
+        false => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_store_lacks_space_above_nine_tenths_of_a_quota_that_it_reports() {
+        for (db_size_in_use, db_size_quota, is_ok) in [(90, 100, true), (91, 100, false), (91, 0, true), (91, -1, true)]
+        {
+            let status = StatusResponse { db_size_in_use, db_size_quota, ..Default::default() };
+            assert_eq!(has_space(&status).is_ok(), is_ok, "{db_size_in_use} of {db_size_quota}");
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn the_member_check_fails_without_asking_once_reads_have_long_got_no_response() {

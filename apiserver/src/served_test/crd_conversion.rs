@@ -400,10 +400,13 @@ async fn an_apiserver_that_has_not_heard_of_a_new_storage_version_stores_nothing
     assert_eq!(create("a").await, 201);
     let labelled = server.send(&format!("PATCH {DEFINITION}"), &MERGE, r#"{"metadata":{"labels":{"a":"b"}}}"#).await;
     assert_eq!(create("b").await, 201);
+    let rewrite = async || server.send(&format!("PATCH {NEW}/a"), &MERGE, "{}").await.code;
+    assert_eq!(rewrite().await, 200);
     let version = &labelled.json()["metadata"]["resourceVersion"];
     let changed = definition(&hook, "v1beta1");
     let changed = changed.replace("{name: hosts.a.b}", &format!("{{name: hosts.a.b, resourceVersion: {version}}}"));
     assert_eq!(server.yaml(&format!("PUT {DEFINITION}"), &changed).await.code, 200);
     assert_eq!(create("c").await, 429);
+    assert_eq!(rewrite().await, 429, "a migration would take the object for migrated");
     assert_eq!(server.send(&format!("DELETE {NEW}/a"), &[], "").await.code, 200);
 }

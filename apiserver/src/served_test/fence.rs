@@ -1,6 +1,13 @@
 //! Fencing of writes by a Lease epoch, through the HTTP handlers.
 
+use std::sync::Arc;
+
+use super::fenced_delete::Deposing;
 use crate::endpoints::testing::Server;
+use crate::registry::Config;
+use crate::registry::terms::Gate;
+use crate::storage::Key;
+use crate::storage::memory::Memory;
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -85,5 +92,22 @@ async fn another_holder_fences_a_leader_although_the_transitions_match() {
         lead(&server, holder, 3).await;
         let (found, text) = write(&server, &post, &[THIRD, "fairlead-lease-holder: a%2F%C3%BC+%3D%26"], body).await;
         assert_eq!((found, text.contains("no longer the leader")), (code, code == 409), "{holder}: {text}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leaders_transaction_compares_the_crd_too() {
+    let crd = Key::new("/registry/apiextensions.k8s.io/customresourcedefinitions/bags.x.io");
+    for (removed, code) in [(None, 201), (Some(crd), 429)] {
+        let memory = Memory::default();
+        let backend = Arc::new(Deposing(memory.clone(), removed));
+        let server = Server::through(backend, memory, Config::default(), |_| Gate::default());
+        let _definitions = server.follow_definitions();
+        server.define(&super::large_requests::bags("{}")).await;
+        assert_eq!(server.yaml(&format!("POST {LEASES}"), "{metadata: {name: boss}}").await.code, 201);
+        lead(&server, "a", 3).await;
+        let bag = "{apiVersion: x.io/v1, kind: Bag, metadata: {name: a}}";
+        let (found, text) = write(&server, "POST /apis/x.io/v1/bags", &[THIRD], bag).await;
+        assert_eq!(found, code, "{text}");
     }
 }

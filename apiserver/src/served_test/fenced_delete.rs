@@ -14,22 +14,25 @@ use crate::storage::{Backend, Error, Key, Record, Revision, Scope, Swapped, Unch
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 
-/// Removes the Lease after the first write that it has fenced.
+/// Removes the Lease after the first write that it has fenced, and the given key just before.
 #[derive(Debug)]
-struct Deposing(Memory);
+pub(super) struct Deposing(pub(super) Memory, pub(super) Option<Key>);
 
 #[async_trait]
 impl Backend for Deposing {
     async fn swap_while(
         &self,
-        lease: &Unchanged,
+        leases: &[Unchanged],
         key: &Key,
         expected: Option<Revision>,
         write: Write,
     ) -> Result<Option<Swapped<Record>>, Error> {
-        let swapped = self.0.swap_while(lease, key, expected, write).await?;
+        if let Some(other) = &self.1 {
+            self.0.swap(other, self.0.latest(other).await?.changed, Write::Delete).await?;
+        }
+        let swapped = self.0.swap_while(leases, key, expected, write).await?;
         if matches!(swapped, Some(Swapped::Done(_))) {
-            self.0.swap(&lease.key, Some(lease.revision), Write::Delete).await?;
+            self.0.swap(&leases[0].key, Some(leases[0].revision), Write::Delete).await?;
         }
         Ok(swapped)
     }
@@ -66,7 +69,8 @@ impl Backend for Deposing {
 /// Sends a fenced request about a pod with this spec. Returns the response, and that to a get afterwards.
 async fn send_and_get(spec: &str, request: &str, body: &str) -> (Answer, Answer) {
     let memory = Memory::default();
-    let server = Server::through(Arc::new(Deposing(memory.clone())), memory, Config::default(), |_| Gate::default());
+    let server =
+        Server::through(Arc::new(Deposing(memory.clone(), None)), memory, Config::default(), |_| Gate::default());
     for (collection, body) in [
         (LEASES, "{metadata: {name: boss}, spec: {leaseTransitions: 3}}".to_owned()),
         (PODS, format!("{{metadata: {{name: a}}, spec: {{containers: [{{name: c, image: i}}], {spec}}}}}")),

@@ -1,8 +1,11 @@
 //! The storage version migrator: has the apiserver write each object of a resource again, in its present storage version and
 //! under its present encryption key.
 //!
-//! A migration's status holds the revision at which it began. Objects that are newer have been written since, so a new leader
-//! needs nothing else to resume. It succeeds only if every older object was accepted, and the resource's CRD has not changed.
+//! A migration's status holds the revision at which it began. Objects that are newer than that and than their CRD need no write,
+//! since an apiserver stores a custom object only in the version that its CRD has at that moment. So a new leader needs nothing
+//! else to resume. A migration succeeds only if every older object was accepted, and the CRD's spec has not changed meanwhile.
+//!
+//! A full store would refuse the migration's status too, so it pauses and says so before the store is full.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,9 +29,15 @@ const CRDS: Resource =
 /// The API is off by default, so its informer starts only once discovery shows it.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How long a CRD must be unchanged before a migration begins. By then an apiserver has seen its storage version, or has
-/// stopped serving because it cannot follow the store.
-const CRD_SETTLE_TIME: Duration = Duration::from_secs(15);
+/// The apiserver's check of the store's quota, and how its failure begins.
+const SPACE_CHECK: &str = "/readyz/etcd-space";
+const NEARLY_FULL: &str = "the store is nearly full";
+/// The check is repeated after so many written bytes, and so often while it fails.
+const UNCHECKED_BYTES_MAX: usize = 256 << 10;
+const SPACE_INTERVAL: Duration = Duration::from_secs(10);
+
+const IN_PROGRESS: &str = "StorageVersionMigrationInProgress";
+const PAUSED: &str = "StoreNearlyFull";
 
 /// The store keeps what a write replaces for up to two compactions, or ten minutes. So a migration adds at most 240 MB.
 const BYTES_PER_SECOND_MAX: f64 = 400_000.0;
@@ -44,6 +53,10 @@ enum Outcome {
         reason: &'static str,
         message: String,
     },
+    /// The store has too little space, as the message says.
+    Paused(String),
+    /// The CRD has changed, so objects that were passed may be outdated again.
+    Outdated,
     /// The migration has been deleted.
     Abandoned,
 }
@@ -70,6 +83,10 @@ fn has_ended(migration: &StorageVersionMigration) -> bool {
     is_true("Succeeded") || is_true("Failed")
 }
 
+fn is_paused(migration: &StorageVersionMigration) -> bool {
+    migration.status().condition("Running").is_some_and(|condition| condition.reason() == PAUSED)
+}
+
 fn is_written_after(object: &Object, began: u64) -> bool {
     object.resource_version().parse::<u64>().is_ok_and(|revision| revision > began)
 }
@@ -87,14 +104,12 @@ async fn definition(client: &Client, resource: &Resource) -> Result<Option<Objec
     }
 }
 
-/// A revision after which every write of the resource has its storage version. `None` while its CRD changes.
-async fn starting_revision(client: &Client, resource: &Resource) -> Result<Option<String>, rest::Error> {
-    let before = definition(client, resource).await?;
-    if before.is_some() {
-        sleep(CRD_SETTLE_TIME).await;
-    }
-    let list = client.api(resource).metadata().list(&ListOptions { limit: 1, ..ListOptions::default() }).await?;
-    Ok((definition(client, resource).await? == before).then_some(list.resource_version))
+/// Why nothing more should be written. An apiserver that lacks the check, or cannot make it, holds up no migration.
+async fn lack_of_space(client: &Client) -> Option<String> {
+    let error = client.get_raw(SPACE_CHECK.to_owned(), String::new(), "*/*").await.err()?;
+    let message = &error.status()?.message;
+    let cause = message[message.find(NEARLY_FULL)?..].lines().next()?;
+    Some(format!("{cause}; the migration goes on after a compaction, or with a larger quota"))
 }
 
 impl Reconciler for Migrator {
@@ -129,12 +144,20 @@ impl Migrator {
                 Outcome::Failed { reason: "ResourceNotFound", message }
             }
             (Some(offer), "") => {
-                let Some(began) = starting_revision(client, &offer.resource).await? else { return Ok(Next::Retry) };
+                let first = ListOptions { limit: 1, ..ListOptions::default() };
+                let began = client.api(&offer.resource).metadata().list(&first).await?.resource_version;
                 migration.status_mut().set_resource_version(began);
-                self.set_condition(migration, "Running", "True", "StorageVersionMigrationInProgress", "");
+                self.set_condition(migration, "Running", "True", IN_PROGRESS, "");
                 // The event for this write brings the key back.
                 return Ok(Next::Done);
             }
+            (Some(_), _) if is_paused(migration) => match lack_of_space(client).await {
+                Some(message) => Outcome::Paused(message),
+                None => {
+                    self.set_condition(migration, "Running", "True", IN_PROGRESS, "");
+                    return Ok(Next::Done);
+                }
+            },
             (Some(offer), began) => {
                 self.rewrite(migration, client, &offer.resource, began.parse().unwrap_or(u64::MAX)).await?
             }
@@ -142,6 +165,11 @@ impl Migrator {
         let (end, reason, message) = match outcome {
             Outcome::Succeeded => ("Succeeded", "StorageVersionMigrationSucceeded", String::new()),
             Outcome::Failed { reason, message } => ("Failed", reason, message),
+            Outcome::Paused(message) => {
+                self.set_condition(migration, "Running", "True", PAUSED, &message);
+                return Ok(Next::After(SPACE_INTERVAL));
+            }
+            Outcome::Outdated => return Ok(Next::Retry),
             Outcome::Abandoned => return Ok(Next::Done),
         };
         self.set_condition(migration, "Running", "False", reason, "");
@@ -157,16 +185,25 @@ impl Migrator {
         began: u64,
     ) -> Result<Outcome, rest::Error> {
         let (api, key) = (client.api(resource), Key::of(migration));
+        let crd = definition(client, resource).await?;
+        let began = began.max(crd.as_ref().map_or(0, |crd| crd.resource_version().parse().unwrap_or(u64::MAX)));
         let objects = api.metadata().list_all(&ListOptions::default()).await?.items;
-        let (mut refused, mut example) = (0, None);
+        let (mut refused, mut example, mut unchecked_bytes) = (0, None, UNCHECKED_BYTES_MAX);
         for object in objects.iter().filter(|object| !is_written_after(object, began)) {
             if self.migrations.get(&key).is_none_or(|now| now.uid() != migration.uid()) {
                 return Ok(Outcome::Abandoned);
             }
+            if unchecked_bytes >= UNCHECKED_BYTES_MAX {
+                if let Some(message) = lack_of_space(client).await {
+                    return Ok(Outcome::Paused(message));
+                }
+                unchecked_bytes = 0;
+            }
             match api.within(object.namespace()).patch(object.name(), &Patch::Merge(Map::new())).await {
                 Ok(written) if is_written_after(&written, began) => {
-                    sleep(Duration::from_secs_f64(json::encode(&written, None).len() as f64 / BYTES_PER_SECOND_MAX))
-                        .await;
+                    let bytes = json::encode(&written, None).len();
+                    unchecked_bytes += bytes;
+                    sleep(Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND_MAX)).await;
                 }
                 // It was stored in that form already.
                 Ok(_) => {}
@@ -182,11 +219,9 @@ impl Migrator {
             let message = format!("{refused} of {} objects were not rewritten, such as {example}", objects.len());
             return Ok(Outcome::Failed { reason: "WriteRefused", message });
         }
-        if definition(client, resource).await?.is_some_and(|crd| is_written_after(&crd, began)) {
-            let message = "the CustomResourceDefinition has changed meanwhile; create another migration".to_owned();
-            return Ok(Outcome::Failed { reason: "DefinitionChanged", message });
-        }
-        Ok(Outcome::Succeeded)
+        let spec_of = |crd: Object| (crd.uid().to_owned(), crd.generation());
+        let is_same = definition(client, resource).await?.map(spec_of) == crd.map(spec_of);
+        Ok(if is_same { Outcome::Succeeded } else { Outcome::Outdated })
     }
 
     fn set_condition(&self, of: &mut StorageVersionMigration, name: &str, status: &str, reason: &str, message: &str) {

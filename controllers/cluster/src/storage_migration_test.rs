@@ -78,3 +78,17 @@ async fn an_unknown_resource_fails_it() {
     cluster.advance(120).await;
     assert!(state(&cluster).starts_with("Failed the group \"\" has no resource \"confgmaps\""));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_nearly_full_store_is_reported_and_gets_no_write_until_it_has_space() {
+    let cluster = Cluster::new();
+    begin(&cluster, "configmaps");
+    cluster.respond("GET etcd-space", Some(Status::internal("the store is nearly full: 91 %").to_object()));
+    let _running = start(&cluster, CONTROLLER, &[]);
+    cluster.advance(120).await;
+    assert!(state(&cluster).starts_with("Running the store is nearly full: 91 %;"), "{}", state(&cluster));
+    assert!(!is_patched(&cluster, "a"));
+    cluster.respond("GET etcd-space", None);
+    cluster.advance(120).await;
+    assert_eq!(state(&cluster), "Succeeded");
+}

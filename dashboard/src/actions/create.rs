@@ -163,7 +163,7 @@ async fn apply(view: &View, objects: &[Value]) -> Result<()> {
         view.send(&Event::Go { url: &ui::target_url(&last), message: &message }).await;
     } else {
         let count = format!("{} of {} objects were created", created.len(), objects.len());
-        let notice = ui::notice(Tone::Warn, &count, "Correct the text and preview it again, to create the rest.");
+        let notice = ui::notice(Tone::Warn, &count, "Remove the cause below and preview again, to create the rest.");
         view.set("result", Ok(html! { (notice) @for card in cards { (card) } })).await;
     }
     Ok(())

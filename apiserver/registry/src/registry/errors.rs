@@ -96,6 +96,7 @@ impl About<'_> {
             }
             Error::Undecodable(error) => Status::internal(&error.to_string()),
             Error::RequestTooLarge => plain("etcdserver: request is too large"),
+            Error::Alarm { message } => plain(message),
             Error::OutcomeUnknown { .. } => Status::timeout("request did not complete within the allotted timeout", 0),
             Error::NotReady { .. } => Status::too_many_requests("storage is (re)initializing", 1),
             Error::Unavailable { .. } | Error::TooSlow | Error::Ended => {
@@ -127,6 +128,7 @@ mod tests {
                 "Operation cannot be fulfilled on pods \"a\": StorageError: invalid object, Code: 4, Key: /registry/pods/ns/a, \
                  ResourceVersion: 0, AdditionalErrorMsg: Precondition failed: UID in precondition: x, UID in object meta: y",
             ),
+            (Error::Alarm { message: "no space" }, 500, "no space"),
             (expired(None), 410, LIST_EXPIRED),
             (expired(token()), 410, CONTINUE_EXPIRED),
             (

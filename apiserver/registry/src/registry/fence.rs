@@ -19,7 +19,7 @@ use fairlead_api::status::Status;
 
 use super::Stores;
 use super::store::Store;
-use crate::storage::{At, Decoded, Error, Key, Revision, Storage, Swapped, Unchanged, Write};
+use crate::storage::{At, Error, Key, Unchanged};
 
 const LEASES: GroupResource = GroupResource::of("coordination.k8s.io", "leases");
 
@@ -76,38 +76,17 @@ impl Fence {
         Ok(Unchanged { key: self.lease.clone(), revision: stored.revision })
     }
 
-    /// Fails if the leader is known to be deposed. It may still be deposed before its write.
-    pub(super) async fn precheck(&self) -> Result<(), Error> {
-        match self.check(At::Any).await {
-            Err(Error::Fenced { .. } | Error::Deposed { .. }) => self.check(At::MostRecent).await.map(drop),
-            other => other.map(drop),
-        }
-    }
-
-    /// Writes as [`Storage::swap`] does, if the leader still leads.
+    /// What a transaction has to compare so that it writes only while the leader leads.
     ///
     /// # Errors
-    /// [`Error::Fenced`] or [`Error::Deposed`] when it does not.
-    pub(super) async fn swap(
-        &self,
-        storage: &dyn Storage,
-        key: &Key,
-        expected: Option<Revision>,
-        write: Write,
-    ) -> Result<Swapped<Decoded>, Error> {
-        // The cache may be behind, which the transaction notices; only the store itself can say no.
-        let mut at = At::Any;
-        loop {
-            match self.check(at).await {
-                Ok(lease) => {
-                    if let Some(swapped) = storage.swap_while(&lease, key, expected, write.clone()).await? {
-                        return Ok(swapped);
-                    }
-                }
-                Err(Error::Fenced { .. } | Error::Deposed { .. }) if at != At::MostRecent => {}
-                Err(error) => return Err(error),
+    /// [`Error::Fenced`] or [`Error::Deposed`] when it no longer does.
+    pub(super) async fn condition(&self, at: At) -> Result<Unchanged, Error> {
+        match self.check(at).await {
+            // The cache may be behind, which the transaction notices; only the store itself can say no.
+            Err(Error::Fenced { .. } | Error::Deposed { .. }) if at != At::MostRecent => {
+                self.check(At::MostRecent).await
             }
-            at = At::MostRecent;
+            checked => checked,
         }
     }
 }

@@ -55,7 +55,7 @@ impl Commit<'_> {
     pub(crate) fn finish(mut self, outcome: &Result<Swapped<Decoded>, Error>) {
         self.revision = match outcome {
             Ok(Swapped::Done(revision)) => Some(revision.get()),
-            Err(Error::OutcomeUnknown { .. }) => Some(0),
+            Err(error) if error.is_outcome_unknown() => Some(0),
             _ => None,
         };
     }

@@ -10,7 +10,7 @@ use super::errors::Fault;
 use super::store::Store;
 use super::terms::Terms;
 use crate::allocation::{Allocation, Reservation};
-use crate::storage::{self, Error};
+use crate::storage;
 
 /// Where the store of Services finds it: it needs stores itself, and so comes after them.
 pub(crate) type Allocating = Arc<OnceLock<Arc<Allocation>>>;
@@ -49,7 +49,8 @@ impl Store {
 /// Ends a reservation as its write has ended. Where nobody can tell, all stays taken until the repair finds out.
 pub(crate) async fn settle(held: Option<Reservation<'_>>, fault: Option<&Fault>) {
     match (held, fault) {
-        (None, _) | (_, Some(Fault::Storage(Error::OutcomeUnknown { .. }))) => {}
+        (None, _) => {}
+        (_, Some(Fault::Storage(error))) if error.is_outcome_unknown() => {}
         (Some(held), None) => held.commit().await,
         (Some(held), Some(_)) => held.roll_back().await,
     }

@@ -11,7 +11,7 @@ use fairlead_crd::storage_version;
 
 use super::Stores;
 use super::store::Store;
-use crate::storage::{At, Decoded, Error, Key, Revision, Storage, Swapped, Unchanged, Write};
+use crate::storage::{At, Error, Key, Revision, Unchanged};
 
 /// The storage version of one state of a CRD.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ impl StorageVersion {
     }
 
     /// The CRD's current revision, if that has this version. Otherwise the client gets a 429, and repeats its request.
-    pub(super) async fn confirm(&self) -> Result<Revision, Error> {
+    async fn confirm(&self) -> Result<Revision, Error> {
         let outdated = || Error::NotReady { prefix: self.key.to_string().into() };
         let stored = self.definitions.0.storage.get(&self.key, At::MostRecent).await?.object.ok_or_else(outdated)?;
         if self.last_confirmed() != Some(stored.revision) {
@@ -49,24 +49,12 @@ impl StorageVersion {
         *self.confirmed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes as [`Storage::swap`] does, in a transaction that also compares the CRD.
-    pub(super) async fn swap(
-        &self,
-        storage: &dyn Storage,
-        key: &Key,
-        expected: Option<Revision>,
-        write: Write,
-    ) -> Result<Swapped<Decoded>, Error> {
-        let mut known = self.last_confirmed();
-        loop {
-            let revision = match known.take() {
-                Some(revision) => revision,
-                None => self.confirm().await?,
-            };
-            let definition = Unchanged { key: self.key.clone(), revision };
-            if let Some(swapped) = storage.swap_while(&definition, key, expected, write.clone()).await? {
-                return Ok(swapped);
-            }
-        }
+    /// What a transaction has to compare so that it writes only while the CRD has this version.
+    pub(super) async fn condition(&self, at: At) -> Result<Unchanged, Error> {
+        let revision = match self.last_confirmed().filter(|_| at != At::MostRecent) {
+            Some(revision) => revision,
+            None => self.confirm().await?,
+        };
+        Ok(Unchanged { key: self.key.clone(), revision })
     }
 }

@@ -205,7 +205,7 @@ impl Terms {
         if let Some(fence) = self.fence.as_ref().filter(|_| !self.dry_run) {
             // What follows may charge a quota or a disruption budget, which the fence would not take back.
             let about = About { resource: &place.resource, name: &place.name, verb: "update" };
-            fence.precheck().await.map_err(|error| about.explain(error))?;
+            fence.condition(crate::storage::At::Any).await.map_err(|error| about.explain(error))?;
         }
         if self.gate.plugins.is_empty() {
             return Ok(object);

@@ -77,6 +77,9 @@ impl Store {
         reserve::settle(updating.held.take(), done.as_ref().err()).await;
         let verb = if updating.is_created { "create" } else { "update" };
         let done = done.map_err(|fault| self.about(place, verb).explain(fault))?;
+        if !done.is_written {
+            writing.confirm_unchanged().await.map_err(|error| self.about(place, verb).explain(error))?;
+        }
         let output = match updating.ended {
             Some(last) => {
                 self.release(terms, &done.object).await;

@@ -1,5 +1,5 @@
-//! Storage as the terms of a write have it: a dry run writes nothing and learns what a write would have come to, and what a
-//! leader sends is written only while it leads.
+//! Storage as the terms of a write have it: a dry run writes nothing and learns what a write would have come to, what a
+//! leader sends is written only while it leads, and a custom object only in its CRD's storage version.
 
 use std::sync::Arc;
 
@@ -26,6 +26,43 @@ pub(crate) struct Writing<'w> {
 }
 
 impl Writing<'_> {
+    /// Writes in a transaction that also compares the leader's Lease and a custom resource's CRD. If one of them has changed
+    /// harmlessly, as a Lease does when it is renewed, that costs one more try.
+    async fn swap_on_conditions(
+        &self,
+        key: &Key,
+        expected: Option<Revision>,
+        write: Write,
+    ) -> Result<Swapped<Decoded>, Error> {
+        let definition = self.tenure.and_then(Tenure::storage_version).filter(|_| write != Write::Delete);
+        if self.fence.is_none() && definition.is_none() {
+            return self.storage.swap(key, expected, write).await;
+        }
+        let mut at = At::Any;
+        loop {
+            let mut conditions = Vec::new();
+            if let Some(fence) = self.fence {
+                conditions.push(fence.condition(at).await?);
+            }
+            if let Some(definition) = definition {
+                conditions.push(definition.condition(at).await?);
+            }
+            if let Some(swapped) = self.storage.swap_while(&conditions, key, expected, write.clone()).await? {
+                return Ok(swapped);
+            }
+            at = At::MostRecent;
+        }
+    }
+
+    /// For an update that has written nothing. A migration takes its success as proof that the object is stored in the CRD's
+    /// version, so that must be the one in which it was compared.
+    pub(crate) async fn confirm_unchanged(&self) -> Result<(), Error> {
+        match self.tenure.and_then(Tenure::storage_version).filter(|_| !self.terms.dry_run) {
+            Some(definition) => definition.condition(At::MostRecent).await.map(drop),
+            None => Ok(()),
+        }
+    }
+
     /// The object keeps its revision, and a new one has none.
     async fn pretend(&self, key: &Key, expected: Option<Revision>) -> Result<Swapped<Decoded>, Error> {
         let current = self.storage.get(key, At::MostRecent).await?.object;
@@ -55,32 +92,22 @@ impl Storage for Writing<'_> {
         if self.terms.dry_run {
             return self.pretend(key, expected).await;
         }
-        let definition = self.tenure.and_then(Tenure::storage_version).filter(|_| write != Write::Delete);
         let commit = self.recording.begin(expected, &write);
-        let outcome = match (self.fence, definition) {
-            // A transaction compares only one further key.
-            (Some(fence), Some(definition)) => match definition.confirm().await {
-                Ok(_) => fence.swap(self.storage, key, expected, write).await,
-                Err(error) => Err(error),
-            },
-            (Some(fence), None) => fence.swap(self.storage, key, expected, write).await,
-            (None, Some(definition)) => definition.swap(self.storage, key, expected, write).await,
-            (None, None) => self.storage.swap(key, expected, write).await,
-        };
+        let outcome = self.swap_on_conditions(key, expected, write).await;
         commit.finish(&outcome);
         outcome
     }
 
     async fn swap_while(
         &self,
-        other: &Unchanged,
+        others: &[Unchanged],
         key: &Key,
         expected: Option<Revision>,
         write: Write,
     ) -> Result<Option<Swapped<Decoded>>, Error> {
         match self.terms.dry_run {
             true => self.pretend(key, expected).await.map(Some),
-            false => self.storage.swap_while(other, key, expected, write).await,
+            false => self.storage.swap_while(others, key, expected, write).await,
         }
     }
 

@@ -28,7 +28,7 @@ const RESOURCE: GroupResource = GroupResource::of("", "pods/binding");
 /// `pods` is the definition of pods, whichever way the request came.
 pub(in crate::endpoints) async fn bind(ask: &Ask, pods: &Definition, body: Body) -> Result<Response<Body>, Status> {
     let wish = negotiate(&ask.headers, &ask.parameters, Offer { protobuf: true, table: false }, false)?;
-    let (form, bytes) = (body_form(&ask.headers)?, decode::read(body).await?);
+    let (form, bytes) = (body_form(&ask.headers)?, ask.read(body).await?);
     let options = WriteOptions::read(&ask.parameters, "CreateOptions", Vec::new())?;
     let terms = ask.terms(Part::Main, &options)?;
     let mut binding = decode::object(&bytes, form, &BINDING, options.validation, &terms)?;

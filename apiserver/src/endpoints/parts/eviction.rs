@@ -21,7 +21,7 @@ use http::Response;
 
 use super::super::negotiate::{Offer, body_form, negotiate};
 use super::super::parameters::WriteOptions;
-use super::super::{Ask, decode, delete, respond};
+use super::super::{Ask, delete, respond};
 use super::{condition, disruption};
 use crate::admission::Operation;
 use crate::objects::Objects;
@@ -45,7 +45,7 @@ struct Evicting<'e> {
 
 pub(in crate::endpoints) async fn evict(ask: &Ask, pods: &Definition, body: Body) -> Result<Response<Body>, Status> {
     let wish = negotiate(&ask.headers, &ask.parameters, Offer { protobuf: true, table: false }, false)?;
-    let (form, bytes) = (body_form(&ask.headers)?, decode::read(body).await?);
+    let (form, bytes) = (body_form(&ask.headers)?, ask.read(body).await?);
     let options = WriteOptions::read(&ask.parameters, "CreateOptions", Vec::new())?;
     let eviction = body::decode(&bytes, form, Some(&EVICTION), Unknown::Ignore);
     let eviction = eviction.map_err(|error| Status::undecodable(&EVICTION, &error.to_string()))?.object;

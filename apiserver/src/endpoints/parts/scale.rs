@@ -167,7 +167,7 @@ pub(in crate::endpoints) async fn update(
     body: Body,
 ) -> Result<Response<Body>, Status> {
     let scaled = Scaled::of(ask, definition)?;
-    let bytes = decode::read(body).await?;
+    let bytes = ask.read(body).await?;
     let options = WriteOptions::read(&ask.parameters, "UpdateOptions", Vec::new())?;
     let form = body_form(&ask.headers)?;
     let terms = ask.terms(Part::Main, &options)?;
@@ -185,7 +185,7 @@ pub(in crate::endpoints) async fn patch(
 ) -> Result<Response<Body>, Status> {
     let kind = patch::kind(ask, definition)?;
     let scaled = Scaled::of(ask, definition)?;
-    let bytes = decode::read(body).await?;
+    let bytes = ask.read(body).await?;
     let options = patch::options(&ask.parameters, kind)?;
     let terms = ask.terms(Part::Main, &options)?;
     let manager = manager(ask, &options, &scaled);

@@ -1,7 +1,8 @@
 //! Checks that a cache follows the store, and has it give way when it does not.
 //!
-//! A cache is current as of the moment at which a linearizable read was sent, once it has reached that read's revision. Watchers get no
-//! bookmarks once a check has made no progress for [`DOUBT`]. The cache is stalled when the store is [away](cut_off), or when
+//! A cache is current as of the moment at which a linearizable read was sent, once it has reached that read's revision,
+//! or has been found to hold that revision's state. Watchers get no bookmarks
+//! once a check has made no progress for [`DOUBT`]. The cache is stalled when the store is [away](cut_off), or when
 //! every [stream](crate::storage::stream) is silent: its watches then end, and new ones are rejected.
 //!
 //! Any change that arrives is progress, so a cache that works off a backlog keeps its watchers.
@@ -19,7 +20,7 @@ use super::shared::Shared;
 use crate::storage::backend::Probed;
 use crate::storage::bookmark::{self, Bookmarks};
 use crate::storage::outage::cut_off;
-use crate::storage::stream::{CHECK_INTERVAL, CHECK_RETRY, Silence, Stream};
+use crate::storage::stream::{CHECK_RETRY, Silence, Stream};
 use crate::storage::{Error, Revision};
 
 const DOUBT: Duration = Duration::from_secs(1);
@@ -34,15 +35,15 @@ pub(super) struct Currency {
     /// Signals that no stream delivers although the store responds.
     hopeless: Notify,
     is_stalled: AtomicBool,
-    /// The store's revision when the cache last counted as current although its stream could not tell how far it was.
-    assumed: watch::Sender<Revision>,
+    /// The store's revision when the cache was last found to hold its state, although its stream could not tell how far it was.
+    confirmed: watch::Sender<Revision>,
 }
 
 impl Currency {
     pub(super) fn new() -> Self {
-        let (check, stream, hopeless, is_stalled, assumed) = Default::default();
+        let (check, stream, hopeless, is_stalled, confirmed) = Default::default();
         let current_at = Mutex::new(Instant::now());
-        Currency { current_at, check, stream, hopeless, is_stalled, assumed }
+        Currency { current_at, check, stream, hopeless, is_stalled, confirmed }
     }
 
     pub(super) fn staleness(&self) -> Duration {
@@ -54,13 +55,13 @@ impl Currency {
     }
 
     /// Whether the cache counts as current up to `revision`, which it will not reach while its resource is quiet.
-    pub(super) fn assumes(&self, revision: Revision) -> bool {
-        *self.assumed.borrow() >= revision
+    pub(super) fn is_confirmed_at(&self, revision: Revision) -> bool {
+        *self.confirmed.borrow() >= revision
     }
 
-    /// Returns when [`Currency::assumes`] holds.
-    pub(super) async fn until_assumed(&self, revision: Revision) {
-        self.assumed.subscribe().wait_for(|assumed| *assumed >= revision).await.expect("the sender is ours");
+    /// Returns when [`Currency::is_confirmed_at`] holds.
+    pub(super) async fn until_confirmed(&self, revision: Revision) {
+        self.confirmed.subscribe().wait_for(|confirmed| *confirmed >= revision).await.expect("the sender is ours");
     }
 
     /// The cache has reached a later revision.
@@ -88,7 +89,7 @@ async fn check_regularly(shared: &Shared) {
     loop {
         tokio::select! {
             biased;
-            () = sleep(CHECK_INTERVAL) => {}
+            () = sleep(currency.stream.take_pause()) => {}
             () = outage.exceeds(CHECK_RETRY) => {}
             () = currency.stream.opening.exceeds(DOUBT) => {}
         }
@@ -112,13 +113,23 @@ async fn check(shared: &Shared) {
                 let response_time = probed.sent.elapsed();
                 // A cache that is always a little behind a busy store reaches an earlier probe. A restore undoes that one.
                 let probed = *target.insert(target.filter(|it| it.revision <= probed.revision).unwrap_or(probed));
-                let has_reached =
-                    stream.is_progress_trusted() && shared.freshness().within(probed.revision, CHECK_RETRY).await;
+                let has_reached = shared.freshness().within(probed.revision, CHECK_RETRY).await;
                 let can_tell = stream.can_tell();
-                if (has_reached || !can_tell) && !stream.opening.is_running() {
+                let is_current = match has_reached || can_tell || stream.opening.is_running() {
+                    true => has_reached,
+                    false => match holds_state_at(shared, probed.revision).await {
+                        Ok(holds) => holds,
+                        Err(_) => {
+                            (silence, target) = (Silence::default(), None);
+                            sleep(CHECK_RETRY).await;
+                            continue;
+                        }
+                    },
+                };
+                if is_current && !stream.opening.is_running() {
                     *currency.current_at.lock().unwrap_or_else(PoisonError::into_inner) = probed.sent;
                     if !can_tell {
-                        currency.assumed.send_replace(probed.revision);
+                        currency.confirmed.send_replace(probed.revision);
                     }
                     return;
                 }
@@ -130,6 +141,13 @@ async fn check(shared: &Shared) {
         }
         tokio::time::sleep_until(started + CHECK_RETRY).await;
     }
+}
+
+async fn holds_state_at(shared: &Shared, revision: Revision) -> Result<bool, Error> {
+    let summary =
+        shared.currency().stream.summary(shared.backend(), &shared.collection().everything(), revision).await?;
+    let cache = shared.cache();
+    Ok(cache.revision() >= revision || summary.is_known_at(cache.revision(), cache.len()))
 }
 
 async fn give_way(shared: &Shared) {

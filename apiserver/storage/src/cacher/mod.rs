@@ -214,12 +214,12 @@ impl Storage for Cacher {
 
     async fn swap_while(
         &self,
-        other: &Unchanged,
+        others: &[Unchanged],
         key: &Key,
         expected: Option<Revision>,
         write: Write,
     ) -> Result<Option<Swapped<Decoded>>, Error> {
-        self.shared.direct().swap_while(other, key, expected, write).await
+        self.shared.direct().swap_while(others, key, expected, write).await
     }
 
     async fn watch(&self, options: WatchOptions) -> Result<Box<dyn Watch>, Error> {

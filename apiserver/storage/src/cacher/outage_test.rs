@@ -85,12 +85,12 @@ impl Backend for Remote {
 
     async fn swap_while(
         &self,
-        other: &Unchanged,
+        others: &[Unchanged],
         key: &Key,
         expected: Option<Revision>,
         write: Write,
     ) -> Result<Option<Swapped<Record>>, Error> {
-        self.store.swap_while(other, key, expected, write).await
+        self.store.swap_while(others, key, expected, write).await
     }
 
     fn watch(&self, scope: &Scope, from: Revision) -> Box<dyn BackendWatch> {
@@ -209,6 +209,39 @@ async fn silent_stream_is_replaced_and_the_cache_gives_way_if_all_are_silent() {
         let next = timeout(25 * SECOND, watch.next()).await.unwrap();
         assert_eq!(matches!(next, Ok(Event::Added(_))), is_delivered, "{next:?}");
         assert_eq!(setting.cacher.is_stalled(), !is_delivered);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn silent_stream_that_cannot_tell_its_progress_is_noticed_by_what_it_misses() {
+    for (is_cached, is_deletion) in [(true, false), (true, true), (false, false), (false, true)] {
+        for has_working_stream in [true, false] {
+            let setting = Setting::new(Memory::default().without_trusted_progress()).await;
+            let created = setting.create(&setting.collection, "a").await;
+            let options = WatchOptions::new(setting.collection.everything(), WatchFrom::After(created));
+            let storage: &dyn Storage = if is_cached { &setting.cacher } else { setting.cacher.shared.direct() };
+            let mut watch = storage.watch(options).await.unwrap();
+
+            // A quiet resource in a store that moves on keeps its stream.
+            setting.create(&Collection::new("/r", "others"), "a").await;
+            assert!(timeout(15 * SECOND, watch.next()).await.is_err());
+            let streams = setting.remote.watches.load(Ordering::Relaxed);
+            assert!(timeout(60 * SECOND, watch.next()).await.is_err());
+            assert_eq!(setting.remote.watches.load(Ordering::Relaxed), streams);
+            assert!(setting.cacher.staleness() < 11 * SECOND);
+
+            setting.set(Link::SilentBefore(if has_working_stream { streams } else { usize::MAX }));
+            let put = Write::Put { value: thing("ns", "a", "", 2), ttl: None };
+            let key = setting.collection.object(Some("ns"), "a").unwrap();
+            setting
+                .remote
+                .store
+                .swap(&key, Some(created), if is_deletion { Write::Delete } else { put })
+                .await
+                .unwrap();
+            let next = timeout(30 * SECOND, watch.next()).await.expect("the silence is noticed");
+            assert_eq!(next.is_ok(), has_working_stream, "cached: {is_cached}, deletion: {is_deletion}: {next:?}");
+        }
     }
 }
 

@@ -160,12 +160,12 @@ impl Backend for Remote {
 
     async fn swap_while(
         &self,
-        other: &Unchanged,
+        others: &[Unchanged],
         key: &Key,
         expected: Option<Revision>,
         write: Write,
     ) -> Result<Option<Swapped<Record>>, Error> {
-        self.memory.swap_while(other, key, expected, write).await
+        self.memory.swap_while(others, key, expected, write).await
     }
 
     fn watch(&self, scope: &Scope, from: Revision) -> Box<dyn BackendWatch> {

@@ -175,7 +175,7 @@ impl CacheWatch {
     fn look_how_far(&mut self) {
         if let Some(wanted) = self.wanted.as_mut().filter(|wanted| wanted.dispatched.is_none()) {
             let shared = &self.registration.shared;
-            let began_at = if shared.currency().assumes(self.upto) { self.upto } else { Revision::ZERO };
+            let began_at = if shared.currency().is_confirmed_at(self.upto) { self.upto } else { Revision::ZERO };
             let dispatched = shared.dispatched_now().max(began_at);
             wanted.dispatched = (dispatched >= wanted.from.max(self.position)).then_some(dispatched);
         }
@@ -210,7 +210,7 @@ impl CacheWatch {
                     None => return Err(self.registration.ended()),
                 },
                 _ = shared.dispatched_from(least.unwrap_or_default()), if least.is_some() => {}
-                () = shared.currency().until_assumed(self.upto), if least == Some(self.upto) => {}
+                () = shared.currency().until_confirmed(self.upto), if least == Some(self.upto) => {}
                 () = shared.currency().bookmark_due(bookmarks) => self.want_bookmark(),
             }
         }

@@ -47,6 +47,23 @@ pub struct Latest {
     pub revision: Revision,
 }
 
+/// What the keys of a scope come to at one revision. It is the same at an earlier one only if their state is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Summary {
+    /// How many keys there are.
+    pub count: usize,
+    /// The latest revision at which one of them was written.
+    pub changed: Revision,
+}
+
+impl Summary {
+    /// Whether a reader that has got to `position`, where there were `count` keys, has this state. Every put since then would
+    /// show in a revision, and every deletion without one in the count.
+    pub(crate) fn is_known_at(self, position: Revision, count: usize) -> bool {
+        self.changed <= position && self.count == count
+    }
+}
+
 /// What a probe of a store has found.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
@@ -147,19 +164,29 @@ pub trait Backend: fmt::Debug + Send + Sync {
     /// That the store cannot be asked.
     async fn count(&self, scope: &Scope) -> Result<usize, Error>;
 
+    /// Sums up the keys at a revision. A backend that wraps another passes it on, since that may be spared the values.
+    ///
+    /// # Errors
+    /// As for [`Backend::range`].
+    async fn summary(&self, scope: &Scope, revision: Revision) -> Result<Summary, Error> {
+        let records = self.range(Range { scope, start: None, limit: None, revision: Some(revision) }).await?.records;
+        let changed = records.iter().map(|record| record.revision).max().unwrap_or_default();
+        Ok(Summary { count: records.len(), changed })
+    }
+
     /// Writes a key if it was last changed at `expected`; `None` expects that there is none.
     ///
     /// # Errors
-    /// [`Error::OutcomeUnknown`] when nobody can tell whether it has taken effect; else it has not.
+    /// Unless [`Error::is_outcome_unknown`], it has not taken effect.
     async fn swap(&self, key: &Key, expected: Option<Revision>, write: Write) -> Result<Swapped<Record>, Error>;
 
-    /// The same, if `other` is unchanged, too; `None` when it is not, and nothing is written.
+    /// The same, if all `others` are unchanged, too; `None` when one is not, and nothing is written.
     ///
     /// # Errors
     /// As for [`Backend::swap`].
     async fn swap_while(
         &self,
-        other: &Unchanged,
+        others: &[Unchanged],
         key: &Key,
         expected: Option<Revision>,
         write: Write,

@@ -12,7 +12,7 @@ use prometheus::{Histogram, IntCounter, IntGauge};
 use tokio::time::Instant;
 
 use super::backend::{
-    Backend, BackendWatch, Latest, Probed, Range, Ranged, StreamState, Swapped, Unchanged, Update, Write,
+    Backend, BackendWatch, Latest, Probed, Range, Ranged, StreamState, Summary, Swapped, Unchanged, Update, Write,
 };
 use super::{Error, Key, Record, Restores, Revision, Scope};
 use crate::metrics;
@@ -101,6 +101,10 @@ impl Backend for Counted {
         self.count.run(self.backend.count(scope)).await
     }
 
+    async fn summary(&self, scope: &Scope, revision: Revision) -> Result<Summary, Error> {
+        self.count.run(self.backend.summary(scope, revision)).await
+    }
+
     async fn latest(&self, key: &Key) -> Result<Latest, Error> {
         self.get.run(self.backend.latest(key)).await
     }
@@ -111,12 +115,12 @@ impl Backend for Counted {
 
     async fn swap_while(
         &self,
-        other: &Unchanged,
+        others: &[Unchanged],
         key: &Key,
         expected: Option<Revision>,
         write: Write,
     ) -> Result<Option<Swapped<Record>>, Error> {
-        self.of(&write, expected).run(self.backend.swap_while(other, key, expected, write)).await
+        self.of(&write, expected).run(self.backend.swap_while(others, key, expected, write)).await
     }
 
     fn watch(&self, scope: &Scope, from: Revision) -> Box<dyn BackendWatch> {

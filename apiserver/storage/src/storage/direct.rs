@@ -100,12 +100,12 @@ impl Storage for Direct {
 
     async fn swap_while(
         &self,
-        other: &Unchanged,
+        others: &[Unchanged],
         key: &Key,
         expected: Option<Revision>,
         write: Write,
     ) -> Result<Option<Swapped<Decoded>>, Error> {
-        let swapped = self.backend.swap_while(other, key, expected, self.sealed(key, write).await?).await?;
+        let swapped = self.backend.swap_while(others, key, expected, self.sealed(key, write).await?).await?;
         Ok(swapped.map(|swapped| self.opened(swapped)))
     }
 

@@ -103,6 +103,12 @@ pub enum Error {
         #[source]
         source: Arc<BoxError>,
     },
+    /// The store refuses writes because of an alarm. The write that raises one may still have taken effect.
+    #[error("{message}")]
+    Alarm {
+        /// The store's words, which name the alarm.
+        message: &'static str,
+    },
     /// The cache has not read its resource yet: try again shortly.
     #[error("cache of {prefix} is not ready")]
     NotReady {
@@ -133,6 +139,12 @@ pub struct Undecodable {
 }
 
 impl Error {
+    /// Whether a write that has failed so may have taken effect.
+    #[must_use]
+    pub fn is_outcome_unknown(&self) -> bool {
+        matches!(self, Error::OutcomeUnknown { .. } | Error::Alarm { .. })
+    }
+
     /// The store could not be asked.
     #[doc(hidden)]
     pub fn unavailable(source: impl Into<BoxError>) -> Self {

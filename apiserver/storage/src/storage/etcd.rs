@@ -1,7 +1,7 @@
 //! Storage's backend on any etcd v3 store.
 //!
 //! Needs plain etcd v3 only, so that a real etcd can stand in for our store. A write is one transaction: compare the key's
-//! mod_revision, and another one's if the write hangs on that, then write or read back.
+//! mod_revision, and those of others if the write hangs on them, then write or read back.
 //! Our store also takes request IDs, with which the client sends a write again if its member is lost.
 //! Does not: start compactions by itself ([`super::compactor`]).
 //! Source: apiserver `storage/etcd3/store.go`, `storage/feature/feature_support_checker.go`.
@@ -26,7 +26,9 @@ use fairlead_client::etcd::{self, Client, mvccpb, pb};
 use fairlead_stall::Stall;
 use tokio::time::Instant;
 
-use super::backend::{Backend, BackendWatch, Latest, Probed, Range, Ranged, RawChange, Swapped, Unchanged, Write};
+use super::backend::{
+    Backend, BackendWatch, Latest, Probed, Range, Ranged, RawChange, Summary, Swapped, Unchanged, Write,
+};
 use super::lease::{Lease, LeasePool};
 use super::rounds::Rounds;
 use super::{Error, Key, Record, Restores, Revision, Scope};
@@ -38,6 +40,7 @@ use watch::EtcdWatch;
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 const FUTURE: &str = "etcdserver: mvcc: required revision is a future revision";
 const TOO_LARGE: &str = "etcdserver: request is too large";
+const ALARMS: [&str; 2] = ["etcdserver: mvcc: database space exceeded", "etcdserver: corrupt cluster"];
 /// Far above the limit, the transport refuses the request before the store sees it.
 const MESSAGE_TOO_LARGE: &str = "grpc: received message larger than max";
 /// A lease may expire, or be revoked by somebody, between its grant and its use.
@@ -45,6 +48,9 @@ const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
 
 /// How long a healthy member may take to scan a range, before it begins its response.
 const SCAN_PATIENCE: Duration = Duration::from_secs(60);
+
+/// Keys in one page of a summary. The store reads their values too.
+const SUMMARY_PAGE_KEYS: i64 = 1_000;
 
 /// How long a request, a ping or a handshake may take: a little more than the outage that ends all watches.
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(15);
@@ -114,7 +120,8 @@ impl Etcd {
         };
         // An unknown outcome leaves at worst a lease that nothing hangs on.
         let seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX).max(1);
-        let granted = self.client.lease_grant(seconds, 0).await.map_err(Error::unavailable)?;
+        let granted = self.client.lease_grant(seconds, 0).await;
+        let granted = granted.map_err(|error| alarm(&error).unwrap_or_else(|| Error::unavailable(error)))?;
         self.pool().granted(granted.id, asked, ttl);
         Ok(granted.id)
     }
@@ -123,12 +130,16 @@ impl Etcd {
         self.leases.lock().expect("nothing panics under this lock")
     }
 
-    /// One transaction: writes if each of these keys was last changed then, and returns when; else reads them all.
-    async fn write_if<const N: usize>(
+    /// One transaction: writes if `key` was last changed at `expected`, and `others` are unchanged. `None` if one of those has.
+    async fn write_if(
         &self,
-        expected: [(&Key, Option<Revision>); N],
-        write: Request,
-    ) -> Result<Result<Revision, [Option<Record>; N]>, Error> {
+        others: &[Unchanged],
+        key: &Key,
+        expected: Option<Revision>,
+        write: Write,
+    ) -> Result<Option<Swapped<Record>>, Error> {
+        let write = self.write(key, write).await?;
+        let all = || std::iter::once((key, expected)).chain(others.iter().map(|it| (&it.key, Some(it.revision))));
         let compare = |(key, revision): (&Key, Option<Revision>)| pb::Compare {
             key: key.as_str().to_owned().into(),
             result: CompareResult::Equal as i32,
@@ -142,9 +153,9 @@ impl Etcd {
         };
         let is_put = matches!(write, Request::RequestPut(_));
         let txn = pb::TxnRequest {
-            compare: expected.map(compare).to_vec(),
+            compare: all().map(compare).collect(),
             success: vec![op(write)],
-            failure: expected.map(read).to_vec(),
+            failure: all().map(read).collect(),
         };
         let sent = self.timeline.sent();
         let response = self.client.txn(txn).await.map_err(|error| {
@@ -155,17 +166,19 @@ impl Etcd {
         })?;
         self.timeline.check(if is_put && response.succeeded { sent.of_put() } else { sent }, response.header.as_ref());
         if response.succeeded {
-            return Ok(Ok(header_revision(response.header)));
+            return Ok(Some(Swapped::Done(header_revision(response.header))));
         }
         let found = response.responses.into_iter().map(|op| match op.response {
             Some(Response::ResponseRange(range)) => range.kvs.into_iter().next().map(record).transpose(),
             _ => Err(Error::unavailable("the store's transaction response lacks a range result")),
         });
-        let found: Vec<_> = found.collect::<Result<_, _>>()?;
-        let found = found
-            .try_into()
-            .map_err(|_| Error::unavailable("the store's transaction response has an unexpected result"))?;
-        Ok(Err(found))
+        let mut found: Vec<_> = found.collect::<Result<_, _>>()?;
+        if found.len() != 1 + others.len() {
+            return Err(Error::unavailable("the store's transaction response has an unexpected result"));
+        }
+        let current = found.remove(0);
+        let revisions = found.iter().map(|found| found.as_ref().map(|record| record.revision));
+        Ok(revisions.eq(others.iter().map(|other| Some(other.revision))).then_some(Swapped::Lost(current)))
     }
 
     async fn write(&self, key: &Key, write: Write) -> Result<Request, Error> {
@@ -228,29 +241,33 @@ impl Backend for Etcd {
         Ok(usize::try_from(response.count).unwrap_or_default())
     }
 
+    async fn summary(&self, scope: &Scope, revision: Revision) -> Result<Summary, Error> {
+        let (mut summary, mut key) = (Summary::default(), Bytes::from(scope.as_str().to_owned()));
+        loop {
+            let (range_end, limit, at) = (scope.end().into(), SUMMARY_PAGE_KEYS, revision.to_wire());
+            let request =
+                pb::RangeRequest { key, range_end, limit, revision: at, keys_only: true, ..Default::default() };
+            let page = self.scanning.range(request).await.map_err(|error| read_error(error, revision))?;
+            summary.count += page.kvs.len();
+            let revisions = page.kvs.iter().map(|kv| Revision::from_wire(kv.mod_revision));
+            summary.changed = revisions.fold(summary.changed, Revision::max);
+            let Some(last) = page.kvs.last().filter(|_| page.more) else { return Ok(summary) };
+            key = [&last.key[..], b"\0"].concat().into();
+        }
+    }
+
     async fn swap(&self, key: &Key, expected: Option<Revision>, write: Write) -> Result<Swapped<Record>, Error> {
-        let write = self.write(key, write).await?;
-        Ok(match self.write_if([(key, expected)], write).await? {
-            Ok(revision) => Swapped::Done(revision),
-            Err([current]) => Swapped::Lost(current),
-        })
+        Ok(self.write_if(&[], key, expected, write).await?.expect("no other key was compared"))
     }
 
     async fn swap_while(
         &self,
-        other: &Unchanged,
+        others: &[Unchanged],
         key: &Key,
         expected: Option<Revision>,
         write: Write,
     ) -> Result<Option<Swapped<Record>>, Error> {
-        let write = self.write(key, write).await?;
-        Ok(match self.write_if([(key, expected), (&other.key, Some(other.revision))], write).await? {
-            Ok(revision) => Some(Swapped::Done(revision)),
-            Err([current, found]) => {
-                let is_unchanged = found.is_some_and(|found| found.revision == other.revision);
-                is_unchanged.then_some(Swapped::Lost(current))
-            }
-        })
+        self.write_if(others, key, expected, write).await
     }
 
     fn watch(&self, scope: &Scope, from: Revision) -> Box<dyn BackendWatch> {
@@ -363,7 +380,14 @@ fn read_error(error: etcd::Error, requested: Revision) -> Error {
     }
 }
 
+fn alarm(error: &etcd::Error) -> Option<Error> {
+    ALARMS.into_iter().find(|message| error.message() == *message).map(|message| Error::Alarm { message })
+}
+
 fn write_error(error: etcd::Error) -> Error {
+    if let Some(alarm) = alarm(&error) {
+        return alarm;
+    }
     match &error {
         _ if error.message() == TOO_LARGE || error.message().starts_with(MESSAGE_TOO_LARGE) => Error::RequestTooLarge,
         _ if error.is_outcome_unknown() => Error::OutcomeUnknown { source: Arc::new(error.into()) },
@@ -410,6 +434,15 @@ mod tests {
         assert_eq!(updated.previous.unwrap().revision, Revision::new(2));
         let deleted = change(event(EventType::Delete, kv(0, 4, ""), Some(kv(2, 3, "b")))).unwrap();
         assert_eq!((deleted.created, deleted.value, deleted.revision), (false, None, Revision::new(4)));
+    }
+
+    #[test]
+    fn an_alarm_keeps_its_words_and_leaves_the_outcome_open() {
+        for message in ALARMS {
+            let refused = etcd::Error::Refused { endpoint: String::new(), code: 8.into(), message: message.to_owned() };
+            let error = write_error(refused);
+            assert_eq!((error.to_string().as_str(), error.is_outcome_unknown()), (message, true));
+        }
     }
 
     #[test]

@@ -160,15 +160,16 @@ impl Backend for Memory {
 
     async fn swap_while(
         &self,
-        other: &Unchanged,
+        others: &[Unchanged],
         key: &Key,
         expected: Option<Revision>,
         write: Write,
     ) -> Result<Option<Swapped<Record>>, Error> {
         let swapped = {
             let mut state = self.state();
-            let is_unchanged = state.live.get(&other.key).is_some_and(|record| record.revision == other.revision);
-            is_unchanged.then(|| state.swap(key, expected, write))
+            let is_unchanged =
+                |other: &Unchanged| state.live.get(&other.key).is_some_and(|record| record.revision == other.revision);
+            others.iter().all(is_unchanged).then(|| state.swap(key, expected, write))
         };
         self.shared.changed.send_replace(());
         Ok(swapped)

@@ -125,16 +125,16 @@ pub trait Storage: fmt::Debug + Send + Sync {
     /// never a cache.
     ///
     /// # Errors
-    /// [`Error::OutcomeUnknown`] when nobody can tell whether it has taken effect; else it has not.
+    /// Unless [`Error::is_outcome_unknown`], it has not taken effect.
     async fn swap(&self, key: &Key, expected: Option<Revision>, write: Write) -> Result<Swapped<Decoded>, Error>;
 
-    /// The same, if `other` is unchanged, too, whichever resource it is of; `None` when it is not, and nothing is written.
+    /// The same, if all `others` are unchanged, too, whichever resources they are of; `None` when one is not, and nothing is written.
     ///
     /// # Errors
     /// As for [`Storage::swap`].
     async fn swap_while(
         &self,
-        other: &Unchanged,
+        others: &[Unchanged],
         key: &Key,
         expected: Option<Revision>,
         write: Write,

@@ -2,21 +2,27 @@
 //!
 //! An open stream proves nothing: its member may have stopped applying entries, or its connection may be lost. All limits grow
 //! with the store's response time, and any part of a large response is progress.
+//!
+//! A stream that cannot be asked for its progress is compared with a [`Summary`] of its keys, which tells a quiet resource from
+//! a silent stream. That misses only an object that has come and gone.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use fairlead_client::etcd::WatchMonitor;
 use fairlead_stall::Stall;
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
-use super::Revision;
-use super::backend::{Backend, BackendWatch};
+use super::backend::{Backend, BackendWatch, Summary};
 use super::outage::OUTAGE_PATIENCE;
+use super::{Error, Revision, Scope};
 
 /// The time between the checks of a stream.
-pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// After a summary, the next check waits so many times its duration longer, so that a large resource does not occupy the store.
+const SUMMARY_PAUSES: u32 = 10;
 /// The time between the attempts of one check.
 pub(crate) const CHECK_RETRY: Duration = Duration::from_millis(250);
 /// How long a stream may be silent, beyond the store's response time, before another is opened.
@@ -43,6 +49,8 @@ pub(crate) struct Stream {
     pub(crate) opening: Stall,
     /// Asks the reader for another stream.
     pub(crate) reopen: Notify,
+    /// The latest summary with its revision, and how long it took.
+    summed_up: Mutex<(Option<(Revision, Summary)>, Duration)>,
 }
 
 impl Stream {
@@ -63,6 +71,30 @@ impl Stream {
 
     pub(crate) fn got_progress(&self) {
         self.state.has_got_progress.store(true, Ordering::Relaxed);
+    }
+
+    /// The summary of the stream's scope at `revision`. The attempts of one check share it.
+    pub(crate) async fn summary(
+        &self,
+        backend: &dyn Backend,
+        scope: &Scope,
+        revision: Revision,
+    ) -> Result<Summary, Error> {
+        let summed_up = || self.summed_up.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = summed_up().0;
+        if let Some((_, summary)) = known.filter(|(at, _)| *at == revision) {
+            return Ok(summary);
+        }
+        let started = Instant::now();
+        let summary = backend.summary(scope, revision).await?;
+        *summed_up() = (Some((revision, summary)), started.elapsed());
+        Ok(summary)
+    }
+
+    /// To be called after each check: the time until the next.
+    pub(crate) fn take_pause(&self) -> Duration {
+        let (_, took) = std::mem::take(&mut *self.summed_up.lock().unwrap_or_else(PoisonError::into_inner));
+        CHECK_INTERVAL + SUMMARY_PAUSES * took
     }
 
     /// Whether it can be asked how far a quiet watch is.

@@ -202,18 +202,19 @@ async fn lost(env: Env) -> Result<(), Failure> {
 
 async fn held(env: Env) -> Result<(), Failure> {
     let (key, put) = (env.key("a")?, |n| Write::Put { value: thing("ns", "a", "", n), ttl: None });
-    let mut other = Unchanged { key: env.key("other")?, revision: env.create("other", "", 1).await? };
-    let Some(Swapped::Done(first)) = env.storage.swap_while(&other, &key, None, put(1)).await? else {
+    let steady = Unchanged { key: env.key("steady")?, revision: env.create("steady", "", 1).await? };
+    let mut others = [steady, Unchanged { key: env.key("other")?, revision: env.create("other", "", 1).await? }];
+    let Some(Swapped::Done(first)) = env.storage.swap_while(&others, &key, None, put(1)).await? else {
         return Err(Failure("the other one was unchanged".to_owned()));
     };
-    let lost = env.storage.swap_while(&other, &key, None, put(2)).await?;
+    let lost = env.storage.swap_while(&others, &key, None, put(2)).await?;
     ensure!(matches!(&lost, Some(Swapped::Lost(Some(Ok(current)))) if current.revision == first), "{lost:?}");
     let changed = env.put("other", "", 2).await?;
-    let late = env.storage.swap_while(&other, &key, Some(first), put(2)).await?;
+    let late = env.storage.swap_while(&others, &key, Some(first), put(2)).await?;
     ensure!(late.is_none(), "written though the other one has changed: {late:?}");
-    other.revision = changed;
+    others[1].revision = changed;
     env.delete("other").await?;
-    let late = env.storage.swap_while(&other, &key, Some(first), Write::Delete).await?;
+    let late = env.storage.swap_while(&others, &key, Some(first), Write::Delete).await?;
     ensure!(late.is_none(), "written though the other one is gone: {late:?}");
     ensure_eq!(env.storage.get(&key, At::MostRecent).await?.object.map(|object| object.revision), Some(first), "left");
     Ok(())

@@ -48,12 +48,12 @@ impl<B: Backend> Backend for Faulty<B> {
 
     async fn swap_while(
         &self,
-        other: &Unchanged,
+        others: &[Unchanged],
         key: &Key,
         expected: Option<Revision>,
         write: Write,
     ) -> Result<Option<Swapped<Record>>, Error> {
-        self.store.swap_while(other, key, expected, write).await
+        self.store.swap_while(others, key, expected, write).await
     }
 
     fn watch(&self, scope: &Scope, from: Revision) -> Box<dyn BackendWatch> {

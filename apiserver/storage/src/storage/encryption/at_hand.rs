@@ -8,7 +8,7 @@ use bytes::Bytes;
 use fairlead_stall::Stall;
 
 use super::super::backend::{
-    Backend, BackendWatch, Latest, Probed, Range, Ranged, StreamState, Swapped, Unchanged, Update, Write,
+    Backend, BackendWatch, Latest, Probed, Range, Ranged, StreamState, Summary, Swapped, Unchanged, Update, Write,
 };
 use super::super::object::Seal;
 use super::super::{Error, Key, Record, Restores, Revision, Scope};
@@ -59,6 +59,10 @@ impl Backend for AtHand {
         self.backend.count(scope).await
     }
 
+    async fn summary(&self, scope: &Scope, revision: Revision) -> Result<Summary, Error> {
+        self.backend.summary(scope, revision).await
+    }
+
     async fn latest(&self, key: &Key) -> Result<Latest, Error> {
         self.backend.latest(key).await
     }
@@ -69,12 +73,12 @@ impl Backend for AtHand {
 
     async fn swap_while(
         &self,
-        other: &Unchanged,
+        others: &[Unchanged],
         key: &Key,
         expected: Option<Revision>,
         write: Write,
     ) -> Result<Option<Swapped<Record>>, Error> {
-        Ok(match self.backend.swap_while(other, key, expected, write).await? {
+        Ok(match self.backend.swap_while(others, key, expected, write).await? {
             Some(swapped) => Some(self.unlocked(swapped).await),
             None => None,
         })

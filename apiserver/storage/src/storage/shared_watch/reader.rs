@@ -11,9 +11,9 @@ use tokio_util::task::AbortOnDropHandle;
 use super::recent::Recent;
 use super::signals::Signals;
 use crate::recover;
-use crate::storage::backend::{Backend, BackendWatch, Update};
+use crate::storage::backend::{Backend, BackendWatch, Range, Update};
 use crate::storage::restore::Restore;
-use crate::storage::stream::{CHECK_INTERVAL, CHECK_RETRY, Silence, Stream};
+use crate::storage::stream::{CHECK_RETRY, Silence, Stream};
 use crate::storage::{Error, Revision, Scope};
 
 /// The first check comes so long after the start. The store has rejected a compacted revision by then.
@@ -175,14 +175,35 @@ impl Task {
     /// Returns when no stream delivers although the store responds.
     async fn check_regularly(&self) {
         sleep(FIRST_CHECK).await;
-        while self.catches_up().await {
+        let mut counted = None;
+        while self.catches_up(&mut counted).await {
             self.has_caught_up.store(true, Ordering::Release);
             self.signals.wake_all();
-            sleep(CHECK_INTERVAL).await;
+            sleep(self.stream.take_pause()).await;
         }
     }
 
-    async fn catches_up(&self) -> bool {
+    /// Whether nothing has changed between the reader's position and `revision`. `counted` keeps the number of keys at a position,
+    /// which a compaction may take from the store.
+    async fn is_quiet_until(&self, revision: Revision, counted: &mut Option<(Revision, usize)>) -> Result<bool, Error> {
+        let summary = self.stream.summary(&*self.backend, &self.scope, revision).await?;
+        let position = self.recent().position;
+        let count = match counted.filter(|(at, _)| *at == position) {
+            Some((_, count)) => count,
+            None => {
+                let range = Range { scope: &self.scope, start: None, limit: Some(1), revision: Some(position) };
+                match self.backend.range(range).await {
+                    // Only later deletions can be noticed.
+                    Err(Error::Expired { .. }) => summary.count,
+                    ranged => ranged?.count,
+                }
+            }
+        };
+        *counted = Some((position, count));
+        Ok(summary.is_known_at(position, count))
+    }
+
+    async fn catches_up(&self, counted: &mut Option<(Revision, usize)>) -> bool {
         let (mut silence, mut target) = (Silence::default(), None);
         loop {
             let received = || (self.recent().position, self.stream.state.monitor.bulk_bytes());
@@ -195,10 +216,17 @@ impl Task {
                 continue;
             };
             let position = self.recent().position;
-            let has_reached = position >= *target.get_or_insert(revision);
+            let revision = *target.get_or_insert(revision);
+            let has_reached = position >= revision;
             // A stream that cannot tell its progress still replays while something arrives.
-            let seems_current = !self.stream.can_tell() && received() == before;
-            if (has_reached || seems_current) && !self.stream.opening.is_running() {
+            let may_be_quiet = !self.stream.can_tell() && received() == before && !self.stream.opening.is_running();
+            let is_quiet =
+                if !has_reached && may_be_quiet { self.is_quiet_until(revision, counted).await } else { Ok(false) };
+            let Ok(is_quiet) = is_quiet else {
+                (silence, target) = (Silence::default(), None);
+                continue;
+            };
+            if (has_reached || is_quiet) && !self.stream.opening.is_running() {
                 return true;
             }
             if silence.is_hopeless(&self.stream, position, response_time) {
