@@ -1,5 +1,6 @@
 //! Tests of `fairlead` and of Kubernetes on our store, linked as one binary. The store's own are in `cli/store/tests`.
 
+mod apiserver;
 mod bench;
 mod chaos;
 mod chaos_controller;
@@ -18,6 +19,7 @@ mod manual;
 mod migration;
 mod proof;
 mod races;
+mod regressions;
 mod released_credentials;
 mod released_histories;
 mod storage;

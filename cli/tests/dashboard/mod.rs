@@ -28,7 +28,7 @@ fn run_cases(file: &str, names: &[&str]) {
     command
         .args(["-B", &format!("tests/dashboard/{file}"), "-v"])
         .args(names)
-        .env("FAIRLEAD_BIN", env!("CARGO_BIN_EXE_fairlead"));
+        .env("FAIRLEAD_BIN", crate::settings::program());
     let output = command.output().expect("Python runs");
     let report = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{report}");

@@ -14,7 +14,7 @@ use page::{blocks, read};
 /// `make machines` runs the other parts.
 fn run_on_machines(part: &str) {
     let mut command = Command::new("tests/machines/run.sh");
-    let output = command.arg(part).env("FAIRLEAD_BIN", env!("CARGO_BIN_EXE_fairlead")).output().unwrap();
+    let output = command.arg(part).env("FAIRLEAD_BIN", crate::settings::program()).output().unwrap();
     let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
     if output.status.code() == Some(77) {
         return fairlead_dev::skip!("{stderr}");
@@ -25,6 +25,16 @@ fn run_on_machines(part: &str) {
 #[test]
 fn a_server_and_two_agents_run_a_deployment() {
     run_on_machines("agents");
+}
+
+#[test]
+fn files_are_read_as_editors_save_them() {
+    run_on_machines("saved-files");
+}
+
+#[test]
+fn links_proxies_and_firewalls_confuse_no_node() {
+    run_on_machines("links");
 }
 
 #[test]

@@ -93,7 +93,7 @@ impl Apiserver {
              --bind-address=127.0.0.1 --secure-port={} --etcd-servers={url} {authorization} {flags}",
             port.address().port()
         );
-        let mut command = Command::new(std::env::var_os("FAIRLEAD_BIN").unwrap_or_else(|| crate::PROGRAM.into()));
+        let mut command = Command::new(crate::settings::program());
         command.args(flags.split_whitespace()).env("FAIRLEAD_RUNTIME_WORKERS", "8").current_dir(&files.directory);
         let process =
             command.kill_on_drop(true).stdin(Stdio::null()).stderr(File::create(files.path("log"))?).spawn()?;
@@ -117,7 +117,7 @@ impl Apiserver {
             "users": [{"name": "it", "user": {"token": ADMIN}}],
         });
         files.write("kubeconfig", &kubeconfig.to_string())?;
-        let mut command = Command::new(std::env::var_os("FAIRLEAD_BIN").unwrap_or_else(|| crate::PROGRAM.into()));
+        let mut command = Command::new(crate::settings::program());
         command.args([
             "controllers",
             "--kubeconfig=kubeconfig",
