@@ -37,7 +37,7 @@ fi
 [[ " $* " != *' cuts-kube-proxy '* ]] || type kube-proxy iptables &>/dev/null || cannot_run 'there is no kube-proxy or no iptables'
 [[ ! " $* " =~ \ (logs|swap)\  ]] || command -v containerd >/dev/null || cannot_run 'there is no containerd'
 [[ ! " $* " =~ \ (archive|s3)\  ]] || command -v zstd >/dev/null || cannot_run 'there is no zstd'
-[[ " $* " != *' defaults '* ]] || type jq perl &>/dev/null || cannot_run 'there is no jq or no perl'
+[[ " $* " != *' defaults '* ]] || type dig dnsmasq jq perl &>/dev/null || cannot_run 'one of dig, dnsmasq, jq and perl is missing'
 [[ " $* " != *' node '* ]] || type dig dnsmasq &>/dev/null || cannot_run 'there is no dig or no dnsmasq'
 [[ ! " $* " =~ \ (features|kubelet|restart)\  ]] || reason=$(PATH=$PATH:/usr/local/go/bin "$here/../../../scripts/setup.sh" check-go 2>&1) ||
     cannot_run "$reason"

@@ -18,6 +18,11 @@ pod() {
   containers: [{name: main, image: "$IMAGE", volumeMounts: [{name: host, mountPath: /host}], ${2:-}}]}}
 END
 }
+apply <<'END'
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: coredns-custom, namespace: kube-system},
+  data: {corp.server: "corp.test {\n forward . 10.0.0.254:5353\n}"}}
+END
 pod source "command: [busybox, sh, -c, 'while echo tick; do sleep 0.2; done | nc -l -p 81']"
 pod inside 'securityContext: {privileged: true}, ports: [{containerPort: 80, hostPort: 7001, hostIP: 127.0.0.1}]'
 for name in source inside; do eventually on 1 "kubectl exec $name -- busybox true"; done
@@ -91,7 +96,8 @@ step "an agent joins with the agents' token, and not with the servers' chosen on
 start_node 2 "fairlead agent --server https://10.0.0.1:6443 --token=$CHOSEN"
 eventually has_logged_or_ended 2 'the agent is ready'
 grep -qF 'has another token for agents' n2.log || fail "the agent has joined with the servers' token"
-start_node 2 "fairlead agent --server https://10.0.0.1:6443 --token-file n1$DATA/agent-token"
+readonly AGENT="fairlead agent --server https://10.0.0.1:6443 --token-file n1$DATA/agent-token"
+start_node 2 "$AGENT"
 logs 2 'the agent is ready'
 
 step "a host port on loopback does not open the node's loopback after a flush"
@@ -105,3 +111,19 @@ status=0
 nsenter --target "$httpd" --net curl -s -m 2 http://127.0.0.1:7002 || status=$?
 [ $status = 28 ] || fail "the pod's request has not timed out, but ended with the status $status"
 prints 1 'curl -fsS -m 5 http://127.0.0.1:7002' of-the-node
+
+step 'a node that starts without an apiserver sends no name of a stub domain to its own resolver'
+# The machines' resolver, and that of the stub domain.
+for server in 53:192.0.2.1 5353:192.0.2.2; do
+    dnsmasq --conf-file=/dev/null --no-resolv --bind-interfaces --listen-address=10.0.0.254 --user=root --pid-file= \
+        --port="${server%:*}" --address="/#/${server#*:}"
+done
+resolves() { prints 2 "dig +short +tries=1 @169.254.20.10 $1" "$2"; }
+power_off 2
+boot 2
+start_node 2 "$AGENT"
+eventually on 2 'dig +tries=1 +timeout=20 @169.254.20.10 db.corp.test | grep status:'
+resolves db.corp.test ''
+start_node 1 'fairlead server'
+eventually resolves db.corp.test 192.0.2.2
+resolves elsewhere.test 192.0.2.1
