@@ -117,7 +117,7 @@ pub(super) fn stateful_set(scenario: &mut Scenario) {
 pub(super) fn canary(scenario: &mut Scenario) {
     let partition = 1 + scenario.below(2);
     let spec = json!({
-        "replicas": partition + 1 + scenario.below(2),
+        "replicas": 2 * partition,
         "serviceName": NAME,
         "selector": {"matchLabels": {"app": NAME}},
         "template": scenario.template(&json!("a")),
@@ -126,9 +126,9 @@ pub(super) fn canary(scenario: &mut Scenario) {
     scenario.step(Action::Create("StatefulSet", NAME.to_owned(), json!({"spec": spec})));
     let image = new_image(scenario, &json!(["b"]));
     scenario.step(patch("StatefulSet", &image));
-    for _ in 0..2 {
-        // Upstream gives all pods the new version after a scale to zero.
-        let replicas = 1 + scenario.below(4);
+    // At first as many pods stay as have the new version, which looks like a finished rollout. None of the scales is to zero,
+    // after which upstream gives all pods the new version.
+    for replicas in [partition, 1 + scenario.below(4), 1 + scenario.below(4)] {
         scenario.step(patch("StatefulSet", &json!({"replicas": replicas})));
         let pod = scenario.below(10);
         scenario.step(Action::DeletePod(pod));
