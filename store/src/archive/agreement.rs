@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::io;
 
+use fairlead_destination::Destination;
 use serde::{Deserialize, Serialize};
 
-use super::record::Retention;
+use super::record::{Published, Retention};
 use super::{Health, Time};
 use crate::Options;
 use crate::time::clock::{SKEW_MAX, majority_offset};
@@ -36,18 +37,46 @@ impl Wishes {
     }
 }
 
+/// What a member's destination has of the timeline's record.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Seen {
+    /// The member has not looked, or has got an error.
+    #[default]
+    Unknown,
+    Missing,
+    /// That shows that the volume is mounted.
+    Damaged,
+    Generation(u64),
+}
+
+impl Seen {
+    /// With the record, if it is intact. Blocks.
+    pub(super) fn fetch(destination: &Destination, timeline: &str) -> io::Result<(Seen, Option<Published>)> {
+        match Published::fetch(destination, timeline) {
+            Ok(Some(published)) => Ok((Seen::Generation(published.record.generation), Some(published))),
+            Ok(None) => Ok((Seen::Missing, None)),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok((Seen::Damaged, None)),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(super) fn generation(self) -> Option<u64> {
+        if let Seen::Generation(generation) = self { Some(generation) } else { None }
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 struct Response {
     wishes: Wishes,
     /// In microseconds since 1970.
     time: u64,
     #[serde(default)]
-    lacks_record: bool,
+    seen: Seen,
 }
 
 /// The response of [`WISHES_PATH`].
 pub(crate) fn wishes(options: &Options, health: &Health) -> impl Serialize + use<> {
-    Response { wishes: Wishes::of(options), time: Time::now().0, lacks_record: health.lacks_record() }
+    Response { wishes: Wishes::of(options), time: Time::now().0, seen: health.seen() }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -55,24 +84,24 @@ pub(super) struct Vote {
     pub(super) wishes: Wishes,
     /// The microseconds by which its clock is ahead, unless its response was too slow to tell.
     pub(super) offset: Option<i64>,
-    /// Whether it has seen that its destination has no record of the timeline.
-    pub(super) lacks_record: bool,
+    pub(super) seen: Seen,
 }
 
 impl Vote {
     pub(super) fn decode(response: &[u8], sent: Time, received: Time) -> Option<Vote> {
-        let Response { wishes, time, lacks_record } = serde_json::from_slice(response).ok()?;
+        let Response { wishes, time, seen } = serde_json::from_slice(response).ok()?;
         let offset = time.cast_signed().saturating_sub(sent.0.midpoint(received.0).cast_signed());
-        Some(Vote { wishes, offset: (sent.distance(received) < SKEW_MAX / 2).then_some(offset), lacks_record })
+        Some(Vote { wishes, offset: (sent.distance(received) < SKEW_MAX / 2).then_some(offset), seen })
     }
 }
 
-/// The leader's destination lacks the timeline's record, and another voter's may have it.
+/// The leader's destination has this of the timeline's record, and another voter's may have the real one.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the timeline's record is missing here, but another member has it or cannot tell; is the volume mounted, and do all voters run?"
+    "the timeline's record is missing or outdated here, but another member has it or cannot tell; mount the volume, or if the \
+     archive is gone, see that every voter runs this version and reaches the destination, and remove a voter that is gone for good"
 )]
-pub(super) struct RecordElsewhere;
+pub(super) struct RecordElsewhere(pub(super) Seen);
 
 /// The last responses of all voters, this member's first.
 #[derive(Clone, Debug)]
@@ -83,12 +112,25 @@ impl Votes {
         self.0.iter().flatten().map(|it| &it.wishes)
     }
 
-    /// Call before a missing record is written again. An unmounted volume leaves an empty directory, which takes writes.
-    /// Silence proves nothing: the only voter with the volume may be paused.
-    pub(super) fn require_record_nowhere(&self) -> io::Result<()> {
-        let has_none = |vote: &Vote| vote.lacks_record || vote.wishes.retention.is_none();
-        let is_nowhere = self.0.iter().skip(1).all(|it| it.as_ref().is_some_and(has_none));
-        if is_nowhere { Ok(()) } else { Err(io::Error::other(RecordElsewhere)) }
+    /// Call before writing to a destination that has `own`. An unmounted volume leaves a directory that takes writes, and that may
+    /// have files from an earlier time without the volume.
+    pub(super) fn require_record_not_elsewhere(&self, own: Seen) -> io::Result<()> {
+        let mut others = self.0.iter().skip(1).map(Option::as_ref);
+        let has_none = |vote: &Vote| vote.seen == Seen::Missing || vote.wishes.retention.is_none();
+        let is_elsewhere = match own {
+            // Silence proves nothing: the only voter with the volume may be paused.
+            Seen::Missing | Seen::Unknown => !others.all(|it| it.is_some_and(has_none)),
+            Seen::Damaged => false,
+            // Each successor then has a newer one, so the leadership does not go round.
+            Seen::Generation(own) => others.flatten().filter_map(|it| it.seen.generation()).min() > Some(own),
+        };
+        if is_elsewhere { Err(io::Error::other(RecordElsewhere(own))) } else { Ok(()) }
+    }
+
+    /// Whether a majority, with this member, has looked at its destination. After a start, that takes a moment.
+    pub(super) fn have_looked(&self) -> bool {
+        let others = self.0.iter().skip(1).flatten();
+        others.filter(|it| it.seen != Seen::Unknown || it.wishes.retention.is_none()).count() >= self.0.len() / 2
     }
 
     /// The least that is enough for a majority, if a majority has responded with an archive.
@@ -158,21 +200,49 @@ mod tests {
         Votes(backups.iter().map(|it| (*it > 0).then(|| Vote { wishes: wishes(*it), ..Vote::default() })).collect())
     }
 
+    fn vote_with(seen: Seen) -> Option<Vote> {
+        votes(&[5]).0.remove(0).map(|vote| Vote { seen, ..vote })
+    }
+
     #[test]
     fn an_empty_destination_is_filled_only_if_every_voter_has_seen_it_empty() {
-        let with_archive = |lacks_record| Vote { lacks_record, ..votes(&[5]).0.remove(0).unwrap() };
         let of_0_6_0 = br#"{"wishes": {"retention": {"backups": 5, "seconds": 5}}, "time": 0}"#;
         for (third, is_filled) in [
-            (Some(with_archive(true)), true),
+            (vote_with(Seen::Missing), true),
             (Some(Vote::default()), true),
-            (Some(with_archive(false)), false),
-            (Some(with_archive(Health::default().lacks_record())), false),
+            (vote_with(Seen::Generation(1)), false),
+            (vote_with(Seen::Damaged), false),
+            (vote_with(Health::default().seen()), false),
             (Some(Vote::decode(of_0_6_0, Time(0), Time(0)).unwrap()), false),
             (None, false),
         ] {
-            let votes = Votes(vec![Some(with_archive(false)), Some(with_archive(true)), third]);
-            assert_eq!(votes.require_record_nowhere().is_ok(), is_filled, "{votes:?}");
+            let votes = Votes(vec![vote_with(Seen::Unknown), vote_with(Seen::Missing), third]);
+            assert_eq!(votes.require_record_not_elsewhere(Seen::Missing).is_ok(), is_filled, "{votes:?}");
+            assert!(votes.require_record_not_elsewhere(Seen::Damaged).is_ok(), "{votes:?}");
         }
+    }
+
+    #[test]
+    fn a_record_is_continued_unless_all_voters_that_find_one_find_a_newer_one() {
+        let [older, same, newer] = [4, 5, 6].map(|it| vote_with(Seen::Generation(it)));
+        for (second, third, is_continued) in [
+            (&same, &same, true),
+            (&older, &None, true),
+            (&None, &vote_with(Seen::Missing), true),
+            (&newer, &same, true),
+            (&newer, &newer, false),
+            (&newer, &None, false),
+        ] {
+            let votes = Votes(vec![vote_with(Seen::Unknown), second.clone(), third.clone()]);
+            assert_eq!(votes.require_record_not_elsewhere(Seen::Generation(5)).is_ok(), is_continued, "{votes:?}");
+        }
+    }
+
+    #[test]
+    fn a_majority_must_have_looked() {
+        let have_looked = |others: &[Option<Vote>]| Votes([&[vote_with(Seen::Unknown)], others].concat()).have_looked();
+        assert!(have_looked(&[]) && have_looked(&[None, vote_with(Seen::Missing)]));
+        assert!(!have_looked(&[None, vote_with(Seen::Unknown)]));
     }
 
     #[test]

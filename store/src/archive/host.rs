@@ -28,7 +28,7 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 pub(super) struct Status {
     /// The term that this member leads.
     pub(super) leading: Option<u64>,
-    /// The term of the leader that this member hears from, or is.
+    /// The term of the leader that this member hears from, or is while it hears a quorum.
     pub(super) led: Option<u64>,
     pub(super) cluster_version: u32,
     pub(super) cluster_id: u64,

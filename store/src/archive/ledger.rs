@@ -35,8 +35,8 @@ impl Ledger {
 
     pub(super) fn refresh(&mut self, host: &dyn Host) {
         let (stored, status, now) = (host.record(), host.status(), Instant::now());
-        // Without a leader nothing is archived, so that time must not make files expire.
-        if status.led.or(status.leading).is_none() {
+        // Without a leader nothing is archived, so that time must not make files expire. One without a quorum is still `leading`.
+        if status.led.is_none() {
             self.since += now - self.refreshed.max(self.since);
         }
         self.refreshed = now;

@@ -7,8 +7,8 @@ use fairlead_destination::Destination;
 use tokio::time::Instant;
 
 use super::Health;
+use super::agreement::Seen;
 use super::ledger::Ledger;
-use super::record::Published;
 use super::retention;
 use super::task::{Member, POLL, detached};
 use crate::raft::Feed;
@@ -28,22 +28,14 @@ const WRITE_EVERY: Duration = Duration::from_secs(10 * 60);
 /// How long a leader may take to publish a record that the members have agreed on.
 const PUBLISH_MAX: Duration = Duration::from_secs(10);
 
-/// What a member finds at a destination that it can use.
-#[derive(Default)]
-struct Probed {
-    /// That of the timeline's published record.
-    generation: Option<u64>,
-    warnings: Vec<String>,
-}
-
-/// Writes and deletes `file`. Blocks.
-fn probe(destination: &Destination, timeline: Option<&str>, file: Option<&str>) -> io::Result<Probed> {
-    let Some(timeline) = timeline else { return destination.directories().map(|_| Probed::default()) };
-    let Some(published) = Published::fetch_intact(destination, timeline)? else {
+/// Writes and deletes `file`, and returns warnings. `timeline` is one whose record must be there. Blocks.
+fn probe(destination: &Destination, timeline: Option<&str>, seen: Seen, file: Option<&str>) -> io::Result<Vec<String>> {
+    let Some(timeline) = timeline else { return destination.directories().map(|_| Vec::new()) };
+    if seen.generation().is_none() {
         let cause = "it was emptied or unmounted, or the members do not share it";
         let message = format!("{destination} lacks the record of {timeline}: {cause}");
         return Err(io::Error::new(io::ErrorKind::NotFound, message));
-    };
+    }
     let hold = retention::hold_reason(destination)?;
     let mut warnings =
         Vec::from_iter(hold.map(|reason| format!("deletions are held ({reason}), so the archive grows")));
@@ -52,7 +44,7 @@ fn probe(destination: &Destination, timeline: Option<&str>, file: Option<&str>) 
         destination.put(&path, "A member has tried the destination.\n".into())?;
         warnings.extend(destination.delete(&[path]).err().map(|error| format!("nothing can expire: {error}")));
     }
-    Ok(Probed { generation: Some(published.record.generation), warnings })
+    Ok(warnings)
 }
 
 /// Tells Raft whether this member reaches the destination.
@@ -69,8 +61,9 @@ pub(super) async fn report_contact(feed: &Feed, health: &Health) {
 fn contact(health: &Health, began: Instant) -> (bool, bool) {
     health.update(|it| it.failed_uploads = it.failed_uploads.filter(|(_, last)| last.elapsed() < FAILED_UPLOADS_KEPT));
     let has_failed = health.read(|it| it.failed_uploads.is_some_and(|(since, last)| last - since >= LOST_AFTER));
-    let is_lost = health.read(|it| it.is_record_elsewhere || it.reached.unwrap_or(began).elapsed() >= LOST_AFTER);
-    (health.is_reachable() && !has_failed, is_lost || has_failed)
+    let is_unfit = has_failed || health.read(|it| it.refused == Some(it.seen));
+    let is_lost = health.read(|it| it.reached.unwrap_or(began).elapsed() >= LOST_AFTER);
+    (health.is_reachable() && !is_unfit, is_lost || is_unfit)
 }
 
 pub(super) async fn run(member: &Member) {
@@ -89,13 +82,18 @@ pub(super) async fn run(member: &Member) {
         let writes = timeline.is_some() && (is_asked || written.is_none_or(|at| at.elapsed() >= WRITE_EVERY));
         let (destination, name, file) =
             (member.target.destination.clone(), timeline.clone(), writes.then(|| file.clone()));
-        let result = detached(move || probe(&destination, name.as_deref(), file.as_deref())).await;
+        let agreed = record.map(|it| it.timeline.clone());
+        let probing = detached(move || {
+            let seen = agreed.map_or(Ok(Seen::Unknown), |it| Seen::fetch(&destination, &it).map(|(seen, _)| seen))?;
+            Ok((seen, probe(&destination, name.as_deref(), seen, file.as_deref())))
+        });
+        let (seen, result) = probing.await.unwrap_or_else(|error| (Seen::Unknown, Err(error)));
         if writes {
-            written = result.as_ref().is_ok_and(|it| it.warnings.is_empty()).then(Instant::now);
+            written = result.as_ref().is_ok_and(Vec::is_empty).then(Instant::now);
         }
         let reached = result.is_ok().then(Instant::now);
         let error = match (&result, &timeline) {
-            (Ok(Probed { generation: Some(generation), .. }), Some(timeline)) if *generation < due => Some(format!(
+            (Ok(_), Some(timeline)) if seen.generation() < Some(due) => Some(format!(
                 "{} has an outdated record of {timeline}: the leader cannot write to it, or the members do not share it",
                 member.target.destination
             )),
@@ -105,13 +103,9 @@ pub(super) async fn run(member: &Member) {
             tracing::error!(target: "archive", error, "this member cannot use the archive's destination");
         }
         let next = Instant::now() + READ_EVERY;
-        let lacks_record = match &result {
-            Ok(probed) => probed.generation.is_none(),
-            Err(error) => error.kind() == io::ErrorKind::NotFound,
-        };
         member.health.update(|it| {
-            (it.is_probed, it.lacks_record) = (result.is_ok(), lacks_record);
-            (it.probe_error, it.probe_warnings, it.probed_check) = (error, result.unwrap_or_default().warnings, check);
+            (it.is_probed, it.seen) = (result.is_ok(), seen);
+            (it.probe_error, it.probe_warnings, it.probed_check) = (error, result.unwrap_or_default(), check);
             it.reached = reached.or(it.reached);
         });
         while Instant::now() < next && member.health.wanted_check() == check {
@@ -146,5 +140,15 @@ mod tests {
         assert_eq!(after(LOST_AFTER / 2, true).await, (false, true));
         assert_eq!(after(FAILED_UPLOADS_KEPT / 2, false).await, (false, true));
         assert_eq!(after(FAILED_UPLOADS_KEPT / 2, false).await, (true, false));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_member_with_an_outdated_record_is_no_successor_until_it_finds_another() {
+        let (health, began) = (Health::default(), Instant::now());
+        health.update(|it| (it.is_probed, it.reached, it.refused) = (true, Some(began), Some(Seen::Generation(3))));
+        for (generation, expected) in [(3, (false, true)), (9, (true, false))] {
+            health.update(|it| it.seen = Seen::Generation(generation));
+            assert_eq!(contact(&health, began), expected);
+        }
     }
 }

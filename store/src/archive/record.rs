@@ -10,7 +10,7 @@ use fairlead_destination::Destination;
 use serde::{Deserialize, Serialize};
 
 use super::Time;
-use super::agreement::Votes;
+use super::agreement::{Seen, Votes};
 use super::envelope::is_post_quantum;
 use super::segment::damaged;
 
@@ -271,10 +271,7 @@ impl Published {
 
     /// As [`Published::fetch`], for a writer, which replaces a damaged file.
     pub(super) fn fetch_intact(destination: &Destination, timeline: &str) -> io::Result<Option<Published>> {
-        match Published::fetch(destination, timeline) {
-            Err(error) if error.kind() == ErrorKind::InvalidData => Ok(None),
-            other => other,
-        }
+        Seen::fetch(destination, timeline).map(|(_, published)| published)
     }
 
     pub(super) fn decode(timeline: &str, file: &[u8]) -> io::Result<Published> {

@@ -8,6 +8,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Time;
+use super::agreement::Seen;
 use crate::rpc::Context;
 
 /// The page of the client port that has a member's [`Report`], as JSON. With the query `check`, the member looks at the
@@ -89,11 +90,11 @@ pub(super) struct Findings {
     pub(super) read_error: Option<String>,
     /// When this member last used the destination without an error.
     pub(super) reached: Option<Instant>,
-    /// Whether its last probe has succeeded, and whether it has shown that the destination has no record of the timeline.
+    /// Whether its last probe has succeeded, and what that has found.
     pub(super) is_probed: bool,
-    pub(super) lacks_record: bool,
-    /// Whether it leads, and only another member may have that record.
-    pub(super) is_record_elsewhere: bool,
+    pub(super) seen: Seen,
+    /// What it has found as the leader, if another member may have had the real record then. A success clears it.
+    pub(super) refused: Option<Seen>,
     /// When its uploads as the leader began to fail, and when they last did. A success clears it.
     pub(super) failed_uploads: Option<(Instant, Instant)>,
     pub(super) probe_error: Option<String>,
@@ -172,8 +173,8 @@ impl Health {
         self.read(|it| it.is_probed && it.reached.is_some_and(|at| at.elapsed() < REACHABLE_FOR))
     }
 
-    pub(super) fn lacks_record(&self) -> bool {
-        self.read(|it| it.lacks_record)
+    pub(super) fn seen(&self) -> Seen {
+        self.read(|it| it.seen)
     }
 
     pub(super) fn wanted_check(&self) -> u64 {

@@ -8,7 +8,7 @@ use std::io;
 
 use fairlead_destination::Destination;
 
-use super::agreement::Votes;
+use super::agreement::{Seen, Votes};
 use super::catalog::{Part, TIMELINE_PREFIX, Timeline};
 use super::host::Host;
 use super::ledger::{self, Ledger};
@@ -30,17 +30,18 @@ pub(super) struct Found {
     /// The newest intact segment.
     pub(super) head: Option<(Part, Header)>,
     pub(super) published: Option<Published>,
+    pub(super) seen: Seen,
 }
 
 impl Found {
     fn read(destination: &Destination, name: String, in_full: bool) -> io::Result<Found> {
-        let published = Published::fetch_intact(destination, &name)?;
+        let (seen, published) = Seen::fetch(destination, &name)?;
         let list = if in_full { Timeline::list } else { Timeline::list_recent };
         let mut timeline = list(destination, name)?;
         for _ in 0..=DAMAGED_MAX {
             let Some(&head) = timeline.head() else { break };
             match SegmentFile::fetch(destination, &timeline.name, &head) {
-                Ok(file) => return Ok(Found { timeline, head: Some((head, file.header)), published }),
+                Ok(file) => return Ok(Found { timeline, head: Some((head, file.header)), published, seen }),
                 // One that has just been replaced is not found, and the next listing has its successor.
                 Err(error) if is_damage(&error) && error.kind() != io::ErrorKind::NotFound => {
                     tracing::warn!(target: "archive", %error, "continuing before a damaged segment");
@@ -49,7 +50,7 @@ impl Found {
                 Err(error) => return Err(error),
             }
         }
-        Ok(Found { timeline, head: None, published })
+        Ok(Found { timeline, head: None, published, seen })
     }
 
     fn as_parent(&self, point: String) -> Parent {
@@ -100,11 +101,14 @@ pub(super) async fn take_over(member: &Member, term: u64, past: Past<'_>, votes:
     require_quorum(host, ledger).await?;
     let known = ledger.agreed().map(|it| it.timeline.clone());
     let candidates = candidates(member, &first_name, known.clone()).await?;
+    if known.is_some() {
+        votes.require_record_not_elsewhere(candidates.first().map_or(Seen::Missing, |it| it.seen))?;
+    }
     // Again, so that nothing in the listing is ahead of this member unless it is from another history.
     require_quorum(host, ledger).await?;
     let mut own = None::<Found>;
     let mut foreign = None;
-    for candidate in candidates {
+    for candidate in candidates.into_iter().filter(|it| !it.is_empty()) {
         if !candidate.is_own(host, ledger.agreed()).await? {
             foreign =
                 Some((candidate, "its files are not all of this cluster's history, as after a rollback or a copy"));
@@ -132,7 +136,6 @@ pub(super) async fn take_over(member: &Member, term: u64, past: Past<'_>, votes:
             begin_record(&mut record, name, Some(parent.as_parent(point)), position)
         }
         (None, None, Some(name)) => {
-            votes.require_record_nowhere()?;
             let destination = member.target.destination.to_string();
             if record.destination != destination {
                 member.metrics.gaps.inc();
@@ -177,15 +180,14 @@ async fn require_quorum(host: &dyn Host, ledger: &mut Ledger) -> io::Result<()> 
     Ok(())
 }
 
-/// The timeline of the record, or else all of the epoch, without those that have no files.
+/// The timeline of the record, or else all of the epoch.
 async fn candidates(member: &Member, first_name: &str, known: Option<String>) -> io::Result<Vec<Found>> {
     let (destination, prefix) = (member.target.destination.clone(), first_name.to_owned());
     let in_full = known.is_none() && ledger::is_replicated(&*member.host);
     detached(move || {
         let names = known.map_or_else(|| destination.directories(), |name| Ok(vec![name]))?;
         let names = names.into_iter().filter(|name| name.starts_with(&prefix));
-        let found: io::Result<Vec<Found>> = names.map(|name| Found::read(&destination, name, in_full)).collect();
-        Ok(found?.into_iter().filter(|it| !it.is_empty()).collect())
+        names.map(|name| Found::read(&destination, name, in_full)).collect()
     })
     .await
 }
@@ -199,7 +201,7 @@ async fn restored_from(member: &Member) -> io::Result<Option<(Parent, Vec<String
     let read = move || Ok((Published::fetch_intact(&destination, &name)?, Timeline::list_recent(&destination, name)?));
     let (published, timeline) = detached(read).await?;
     let recipients = published.as_ref().map(|it| it.record.recipients.clone()).unwrap_or_default();
-    Ok(Some((Found { timeline, head: None, published }.as_parent(point.to_string()), recipients)))
+    Ok(Some((Found { timeline, published, ..Found::default() }.as_parent(point.to_string()), recipients)))
 }
 
 /// The keys of this cluster before its restore. The source's timeline has newer ones than the backup, and may have ended its

@@ -40,6 +40,9 @@ const STALL_MAX: Duration = Duration::from_secs(3);
 /// How often the voters are asked for their flags and clocks.
 const VOTE_EVERY: Duration = Duration::from_secs(2);
 
+/// How long a new leader waits for the voters to look at the destination. They may get errors, or run 0.6.0.
+const LOOK_MAX: Duration = Duration::from_secs(10);
+
 /// How much older than two intervals the newest point may be.
 const AGE_SLACK: Duration = Duration::from_secs(30);
 
@@ -265,11 +268,7 @@ impl Member {
         loop {
             let (is_stopping, votes) = (stopping.is_cancelled(), votes.borrow().clone());
             let result = self.step(&mut writer, &mut lasting, &votes, is_stopping).await;
-            let cause = result.as_ref().err().and_then(io::Error::get_ref);
-            self.health.update(|it| {
-                it.reached = (result.is_ok() && writer.is_some()).then(Instant::now).or(it.reached);
-                it.is_record_elsewhere = cause.is_some_and(|cause| cause.is::<RecordElsewhere>());
-            });
+            self.note_outcome(&result, writer.is_some());
             pause = if result.is_ok() { POLL } else { (2 * pause).min(RETRY_MAX) };
             // After a change of leader, the next one does the work.
             let error = result.err().filter(|_| is_stopping || self.host.status().leading.is_some());
@@ -285,6 +284,19 @@ impl Member {
         }
     }
 
+    /// Keeps what decides a hand-over. A step without an error or a writer has not used the destination.
+    fn note_outcome(&self, result: &io::Result<()>, has_writer: bool) {
+        let (now, is_leading) = (Instant::now(), self.host.status().leading.is_some());
+        self.health.update(|it| match result.as_ref().map_err(|error| error.get_ref()?.downcast_ref()) {
+            Ok(()) if has_writer => (it.reached, it.refused, it.failed_uploads) = (Some(now), None, None),
+            Err(Some(RecordElsewhere(seen))) => it.refused = Some(*seen),
+            Err(None) if is_leading => {
+                it.failed_uploads = Some((it.failed_uploads.map_or(now, |(since, _)| since), now));
+            }
+            Ok(()) | Err(None) => {}
+        });
+    }
+
     async fn step(
         &self,
         kept: &mut Option<Writer>,
@@ -297,8 +309,11 @@ impl Member {
         lasting.ledger.refresh(&*self.host);
         self.health
             .update(|it| it.leading_since = status.leading.map(|_| it.leading_since.unwrap_or_else(Instant::now)));
+        let is_new = self.health.read(|it| it.leading_since.is_some_and(|since| since.elapsed() < LOOK_MAX));
+        let waits = is_new && !is_stopping && lasting.ledger.agreed().is_some() && !votes.have_looked();
         let mut writer = match (kept.take().filter(|writer| writer.is_current(self, status.leading)), status.leading) {
             (Some(writer), _) => writer,
+            (None, Some(_)) if waits => return Ok(()),
             (None, Some(term)) => Writer::resume(self, term, lasting, votes).await?,
             (None, None) => {
                 self.metrics.time.set(0.0);
@@ -308,10 +323,6 @@ impl Member {
         };
         let is_last = is_stopping || status.leading.is_none();
         let result = writer.step(self, lasting, votes, is_last).await;
-        let now = Instant::now();
-        self.health.update(|it| {
-            it.failed_uploads = result.is_err().then(|| (it.failed_uploads.map_or(now, |(since, _)| since), now));
-        });
         *kept = (!is_last && !matches!(result, Ok(false))).then_some(writer);
         result.map(drop)
     }

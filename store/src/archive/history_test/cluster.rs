@@ -54,6 +54,8 @@ pub(super) struct State {
     lineage: BytesMut,
     pub(super) term: u64,
     pub(super) leader: Option<usize>,
+    /// The leader keeps its term meanwhile.
+    pub(super) lacks_quorum: bool,
     archived: u64,
     /// The first entry that the archiver holds.
     kept: u64,
@@ -71,8 +73,23 @@ impl State {
         }
         let (mvcc, applier) = offline_applier(&engine).unwrap();
         let (log, lineage, revisions) = (Vec::new(), BytesMut::new(), vec![(Time(0), mvcc.revision())]);
-        let (term, leader, archived, kept, purged) = Default::default();
-        State { epoch, restored, engine, mvcc, applier, log, lineage, term, leader, archived, kept, purged, revisions }
+        let (term, leader, lacks_quorum, archived, kept, purged) = Default::default();
+        State {
+            epoch,
+            restored,
+            engine,
+            mvcc,
+            applier,
+            log,
+            lineage,
+            term,
+            leader,
+            lacks_quorum,
+            archived,
+            kept,
+            purged,
+            revisions,
+        }
     }
 
     /// Purges the whole log, held or not, and returns its end.
@@ -189,7 +206,7 @@ impl Host for Process {
         let state = self.cluster.state();
         Status {
             leading: (state.leader == Some(self.index)).then_some(state.term),
-            led: state.leader.map(|_| state.term),
+            led: state.leader.filter(|_| !state.lacks_quorum).map(|_| state.term),
             cluster_version: version::CURRENT,
             cluster_id: 1,
             epoch: Some(state.epoch),
@@ -231,14 +248,14 @@ impl Host for Process {
     }
 
     async fn has_quorum(&self) -> bool {
-        self.cluster.state().leader.is_some()
+        self.status().led.is_some()
     }
 
     async fn ask_voters(&self) -> Vec<Option<Vote>> {
         let vote = |it: &Machine| {
             let offset = Some(it.offset.load(Relaxed) - self.machine().offset.load(Relaxed));
-            let lacks_record = it.health.lock().unwrap().lacks_record();
-            it.is_up.load(Relaxed).then(|| Vote { wishes: it.wishes.clone(), offset, lacks_record })
+            let seen = it.health.lock().unwrap().seen();
+            it.is_up.load(Relaxed).then(|| Vote { wishes: it.wishes.clone(), offset, seen })
         };
         self.cluster.machines.iter().enumerate().filter(|it| it.0 != self.index).map(|it| vote(it.1)).collect()
     }

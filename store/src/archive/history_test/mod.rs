@@ -336,6 +336,28 @@ fn the_histories_find_each_planted_bug() {
 }
 
 #[test]
+fn time_without_a_leader_makes_no_file_expire() {
+    async fn outages(world: &mut World) -> Result<(), String> {
+        for survivor in [None, Some(0)] {
+            world.pass(100, false).await;
+            let (oldest, before) = (world.files("backups").remove(0), world.site().record().unwrap().running);
+            world.site().cluster.state().leader = survivor;
+            world.site().cluster.state().lacks_quorum = true;
+            world.pass(2 * site::RETENTION.seconds, true).await;
+            world.site().cluster.state().lacks_quorum = false;
+            world.site().cluster.state().elect(0);
+            world.pass(5, false).await;
+            let aged = world.site().record().unwrap().running - before;
+            assert!(aged < 60_000, "{aged} ms with the leader {survivor:?}");
+            world.pass(site::RETENTION.seconds, false).await;
+            assert!(!oldest.exists());
+        }
+        Ok(())
+    }
+    in_world(4, None, |world| Box::pin(outages(world))).unwrap();
+}
+
+#[test]
 fn an_overflow_of_the_log_leaves_one_gap_without_a_backup_in_it() {
     async fn overflow(world: &mut World) -> Result<(), String> {
         world.pass(20, false).await;

@@ -88,7 +88,7 @@ impl Writer {
     pub(super) async fn resume(member: &Member, term: u64, lasting: &mut Lasting, votes: &Votes) -> io::Result<Writer> {
         let (host, is_replicated) = (&*member.host, ledger::is_replicated(&*member.host));
         let past = Past { ledger: &mut lasting.ledger, first_led: lasting.first_led };
-        let Found { timeline, head, published } = resume::take_over(member, term, past, votes).await?;
+        let Found { timeline, head, published, .. } = resume::take_over(member, term, past, votes).await?;
         let witness =
             head.as_ref().map(|(part, header)| Witness::after(part.end, part.time, header.history.applied.term));
         let (record, now) = (lasting.ledger.present(), Instant::now());

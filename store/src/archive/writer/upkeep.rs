@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use tokio::time::Instant;
 
-use super::super::agreement::Votes;
+use super::super::agreement::{Seen, Votes};
 use super::super::backups::Backups;
 use super::super::boot::Boot;
 use super::super::catalog::Timeline;
@@ -15,7 +15,7 @@ use super::super::ledger::Ledger;
 use super::super::owner::CHECK_MAX;
 use super::super::record::{MIXED_KEYS, Published};
 use super::super::task::{Member, detached};
-use super::super::{audit, record, retention};
+use super::super::{audit, retention};
 use super::Writer;
 use crate::planted::{self, NamedBug};
 use crate::simulated;
@@ -42,14 +42,11 @@ impl Writer {
         }
         let (name, began) = (self.timeline.name.clone(), Instant::now());
         self.guarded = None;
-        match member.quickly(move |destination| Published::fetch_intact(destination, &name)).await? {
+        let (seen, published) = member.quickly(move |destination| Seen::fetch(destination, &name)).await?;
+        match published {
             None if self.uploads[0].is_none() || planted::is(NamedBug::ArchiveTrustsItself) => {}
             None => {
-                // A damaged record shows that the volume is mounted.
-                let path = record::path(&self.timeline.name);
-                if !member.quickly(move |destination| destination.exists(&path)).await? {
-                    votes.require_record_nowhere()?;
-                }
+                votes.require_record_not_elsewhere(seen)?;
                 self.was_missing = true;
                 tracing::warn!(target: "archive", timeline = self.timeline.name, "the timeline's record is missing or damaged; listing its files");
                 self.relist(member, ledger).await?;
