@@ -269,6 +269,19 @@ fn data_that_fairlead_has_not_served_takes_only_harmless_settings_from_outside_t
 }
 
 #[test]
+fn data_counts_as_served_only_if_its_mark_is_known_to_be_gone() {
+    let root = tempfile::tempdir().unwrap();
+    touch(&root.path().join(FAIRLEAD));
+    let file = [("data-dir", root.path().display().to_string())].into();
+    let start = || read(&file, &Source::new(), &[("bcrypt-cost", "4".to_owned())].into()).map(drop);
+    assert_eq!(start(), Ok(()));
+    // A link to itself gives an error, also to root.
+    let mark = root.path().join(super::UNSTARTED);
+    std::os::unix::fs::symlink(&mark, &mark).unwrap();
+    assert!(start().is_err_and(|error| error.contains("restored data")));
+}
+
+#[test]
 fn a_flag_neither_opens_a_new_member_nor_changes_the_cluster_that_it_founds() {
     let root = tempfile::tempdir().unwrap();
     let mut file = Source::from([("data-dir", root.path().display().to_string())]);

@@ -1,11 +1,17 @@
 //! The binary under test, election timing and the switch for long runs, shared by the test binaries.
 
+use std::path::PathBuf;
+
 pub(crate) use fairlead_chaos_tests::cluster::process::PATIENT;
 use fairlead_chaos_tests::cluster::process::{Config, Target};
 
 /// Our store: `FAIRLEAD_BIN`, which `make proof` sets, or the binary that cargo has built for this test.
+pub(crate) fn program() -> PathBuf {
+    std::env::var_os("FAIRLEAD_BIN").unwrap_or_else(|| crate::PROGRAM.into()).into()
+}
+
 pub(crate) fn ours() -> Target {
-    Target::Fairlead(std::env::var_os("FAIRLEAD_BIN").unwrap_or_else(|| crate::PROGRAM.into()).into())
+    Target::Fairlead(program())
 }
 
 /// Three members that keep their leader on a busy machine, with the default heartbeat interval.

@@ -13,6 +13,7 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use super::member::{addresses, as_flags};
+use crate::settings::program;
 
 /// How long anything may take on a loaded machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -70,13 +71,13 @@ impl Node {
         self.args.extend(args.split_whitespace().map(str::to_owned));
     }
 
+    pub(crate) fn pid(&self) -> u32 {
+        self.process.as_ref().unwrap().id().unwrap()
+    }
+
     pub(crate) fn signal(&self, signal: rustix::process::Signal) {
-        let pid = self.process.as_ref().unwrap().id().unwrap();
-        fairlead_chaos_tests::cluster::process::signal_child(
-            rustix::process::Pid::from_raw(pid.cast_signed()).unwrap(),
-            signal,
-        )
-        .unwrap();
+        let pid = rustix::process::Pid::from_raw(self.pid().cast_signed()).unwrap();
+        fairlead_chaos_tests::cluster::process::signal_child(pid, signal).unwrap();
     }
 
     /// Kills the process, if it runs.
@@ -88,7 +89,7 @@ impl Node {
 
     /// Starts the process with an empty log, in place of one that runs, and does not wait for it.
     pub(crate) async fn launch(&mut self) {
-        self.launch_with(Command::new(crate::PROGRAM).arg("store")).await;
+        self.launch_with(Command::new(program()).arg("store")).await;
     }
 
     /// Like [`Node::launch`], with any program that takes etcd's flags.
@@ -128,7 +129,7 @@ impl Node {
 
     /// Runs the member with `args` added, expects exit status 1, and returns its standard error.
     pub(crate) async fn fails_with(&self, args: &str) -> String {
-        let mut command = Command::new(crate::PROGRAM);
+        let mut command = Command::new(program());
         command.arg("store").args(&self.args).args(args.split_whitespace()).current_dir(self.directory.path());
         let output = tokio::time::timeout(PATIENCE, command.kill_on_drop(true).output()).await;
         let output = output.expect("the member exits").unwrap();

@@ -145,7 +145,7 @@ async fn a_signed_token_ends_with_its_password_and_with_a_restore() {
     let restore =
         format!("restore saved.db --data-dir=e --initial-advertise-peer-urls={peer} --initial-cluster=default={peer}");
     for line in [save, restore] {
-        let mut command = tokio::process::Command::new(crate::PROGRAM);
+        let mut command = tokio::process::Command::new(crate::settings::program());
         assert!(
             command
                 .arg("snapshot")

@@ -15,7 +15,7 @@ use tokio::process::{Child, Command};
 use crate::node::{PATIENCE, eventually};
 
 pub(super) fn fairlead() -> Target {
-    Target::Fairlead(crate::PROGRAM.into())
+    crate::settings::ours()
 }
 
 pub(super) fn real_etcd() -> Option<Target> {

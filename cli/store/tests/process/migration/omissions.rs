@@ -28,7 +28,7 @@ async fn keys_of_the_v2_api_stop_the_import_until_they_are_gone() {
             server.client().put(kv::put("key", "value")).await.unwrap();
         }
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-        let ahead = output(&mut server.command_as(crate::PROGRAM.as_ref(), Some("import-ahead"))).await;
+        let ahead = output(&mut server.command_as(&crate::settings::program(), Some("import-ahead"))).await;
         assert!(ahead.unwrap_err().contains("/directory/kept"));
         server.stop(Signal::TERM).await;
         assert!(server.fails(&fairlead()).await.contains("/directory/kept"));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fairlead_etcd_client::kv;
 
-use super::{alone, archived, cluster, eventually, run, shell, start_all, stop, url};
+use super::{alone, archived, cluster, eventually, leader, run, shell, start_all, stop, url};
 use crate::node::Node;
 
 const ARCHIVE: &str = "--data-dir=d --unsafe-no-fsync --archive-to=archive --archive-interval=100ms";
@@ -102,7 +102,8 @@ async fn a_good_backup_does_not_expire_in_favour_of_damaged_ones() {
     });
     assert!(goes_on.await, "{}", node.log());
     node.kill().await;
-    assert!(node.path(&good).exists() && node.log().contains("its checksum is wrong"), "{}", node.log());
+    assert!(node.path(&good).exists(), "{good} has expired");
+    assert!(node.log().contains("its checksum is wrong"), "{}", node.log());
     run(&node, "snapshot extract archive newest.db", 0, "has revision 2 ").await;
 }
 
@@ -217,6 +218,73 @@ async fn a_leader_that_has_lost_the_volume_waits_for_a_paused_voter() {
     for node in [first, second] {
         assert_eq!(shell(node, "find archive/ -name record.json -o -name '*.db'").await, "");
     }
+}
+
+/// Three members that have archived a write in `shared`. The first leads.
+async fn sharing(shared: &std::path::Path) -> [Node; 3] {
+    let mut nodes = cluster::<3>();
+    for node in &mut nodes {
+        node.add(&format!("{ARCHIVE} --heartbeat-interval=100 --election-timeout=2000"));
+        shell(node, &format!("ln -s {} archive", shared.display())).await;
+    }
+    start_all(&mut nodes).await;
+    archived(&nodes[0], put(&nodes[0], "before").await).await;
+    let leader = leader(&nodes).await;
+    nodes.swap(0, leader);
+    nodes
+}
+
+#[tokio::test]
+async fn files_from_an_earlier_time_without_the_volume_are_not_continued() {
+    let shared = tempfile::tempdir().unwrap();
+    let mut nodes = sharing(shared.path()).await;
+    stop(&mut nodes[0]).await;
+    // One directory has an old record, and the other only the uploads before its leader noticed.
+    shell(&nodes[0], "cp -r archive/ old || test -d old; cp -r old stray; rm -r stray/*/record.json stray/*/backups")
+        .await;
+    nodes[0].start().await;
+    for directory in ["stray", "old"] {
+        stop(&mut nodes[0]).await;
+        archived(&nodes[1], put(&nodes[1], "mounted").await).await;
+        let list = format!("ln -sfn {directory} archive; find archive/ -name 'timeline*' -prune -exec ls -R {{}} +");
+        let before = shell(&nodes[0], &list).await;
+        // The doctor makes the others look at the record.
+        run(&nodes[1], &format!("doctor --endpoints={}", url(nodes[1].client_port)), 1, "archive").await;
+        nodes[0].start().await;
+        let unmounted = nodes[0].client().status().await.unwrap().header.unwrap().member_id;
+        let leader = leader(&nodes).await;
+        nodes[leader].client().move_leader(unmounted).await.unwrap();
+        assert!(nodes[0].logs(&["another member has it"]).await, "{directory}: {}", nodes[0].log());
+        archived(&nodes[1], put(&nodes[1], "unmounted").await).await;
+        let archived = |listing: &str| listing.lines().filter(|it| it.contains("-rev")).count();
+        assert_eq!(archived(&shell(&nodes[0], &list).await), archived(&before), "{directory}");
+    }
+}
+
+#[tokio::test]
+async fn a_leader_that_reaches_the_destination_and_cannot_upload_hands_over() {
+    // A leader in office fails at an upload, and a new one at its first listing.
+    let hands_over = async |is_new: bool| {
+        let (shared, changes) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let nodes = sharing(shared.path()).await;
+        let failing = &nodes[usize::from(is_new)];
+        for node in &nodes {
+            shell(node, &format!("ln -s {} changes", changes.path().display())).await;
+        }
+        // The link leads each process to its own `changes`.
+        nodes[0].signal(rustix::process::Signal::STOP);
+        let relink = "t=$(echo archive/timeline*); mv $t/changes/* changes; rmdir $t/changes";
+        shell(&nodes[0], &format!("{relink}; ln -s /proc/self/cwd/changes $t")).await;
+        shell(failing, "rm changes; touch changes").await;
+        nodes[0].signal(rustix::process::Signal::CONT);
+        let id = failing.client().status().await.unwrap().header.unwrap().member_id;
+        nodes[leader(&nodes).await].client().move_leader(id).await.unwrap();
+        let revision = put(failing, "after").await;
+        // A leader tries for 35 s.
+        tokio::time::sleep(Duration::from_secs(30)).await;
+        archived(&nodes[2], revision).await;
+    };
+    tokio::join!(hands_over(false), hands_over(true));
 }
 
 #[tokio::test]

@@ -12,6 +12,7 @@ mod quorum;
 mod recover;
 mod replace;
 mod revisions;
+mod s3;
 mod salvage;
 mod space;
 mod standby;
@@ -25,6 +26,7 @@ use tokio::process::{Child, Command};
 use tonic::transport::{Channel, Endpoint};
 
 use crate::node::{Node, PATIENCE, cluster, eventually, patient, ports, url};
+use crate::settings::program;
 
 crate::flags::scenarios! {
     memory::locked_memory => "memory-mlock";
@@ -52,7 +54,7 @@ async fn finish(command: &mut Command) -> Finished {
 
 /// The binary with the arguments of `line`, in the directory of `node`.
 fn fairlead(node: &Node, line: &str) -> Command {
-    let mut command = Command::new(crate::PROGRAM);
+    let mut command = Command::new(program());
     command.args(line.split_whitespace()).env_clear().current_dir(node.path("")).kill_on_drop(true);
     command
 }
@@ -73,10 +75,27 @@ fn line_with<'a>(output: &'a str, part: &str) -> &'a str {
 /// Runs a script that must succeed in the directory of `node`, with the binary on its path, and returns its output.
 async fn shell(node: &Node, script: &str) -> String {
     let mut command = Command::new("sh");
-    command.args(["-ec", &format!("PATH=${{0%/*}}:$PATH\n{script}"), crate::PROGRAM]);
+    command.args(["-ec", &format!("PATH=${{0%/*}}:$PATH\n{script}")]).arg(program());
     let finished = finish(command.current_dir(node.path(""))).await;
     assert_eq!(finished.status, Some(0), "{script}: {finished:?}");
     finished.stdout
+}
+
+/// Runs strace until the result is dropped. It lists the calls in the file `strace` of `node`.
+/// `None`: that is not possible here.
+async fn strace(node: &Node, arguments: &str) -> Option<Child> {
+    let mut command = Command::new("strace");
+    command.args(["-o", "strace"]).args(arguments.split_whitespace()).current_dir(node.path(""));
+    let messages = std::fs::File::create(node.path("strace.log")).unwrap();
+    if let Ok(mut strace) = command.stderr(messages).kill_on_drop(true).spawn() {
+        let is_attached = || std::fs::read_to_string(node.path("strace.log")).unwrap().contains(" attached");
+        assert!(eventually(async || is_attached() || strace.try_wait().unwrap().is_some()).await);
+        if is_attached() {
+            return Some(strace);
+        }
+    }
+    fairlead_dev::skip!("strace cannot attach to a process here");
+    None
 }
 
 /// Runs etcdctl until it succeeds, and returns its output.
@@ -113,6 +132,20 @@ async fn start_all(nodes: &mut [Node]) {
     for node in &*nodes {
         node.ready().await;
     }
+}
+
+/// Waits until one of `nodes` leads, and returns its index.
+async fn leader(nodes: &[Node]) -> usize {
+    let mut found = None;
+    let has_leader = eventually(async || {
+        for (index, node) in nodes.iter().enumerate() {
+            let status = node.client().status().await.unwrap();
+            found = found.or((status.leader == status.header.unwrap().member_id).then_some(index));
+        }
+        found.is_some()
+    });
+    assert!(has_leader.await);
+    found.unwrap()
 }
 
 async fn stop(node: &mut Node) {
