@@ -149,6 +149,7 @@ fn the_tenant_of_a_new_namespace_reads_nothing_of_the_old_one() {
     let Some(cluster) = Cluster::start(&["--runtime=fake", "--nodes=0"]) else { return };
     let (before, old) = (cluster.create_secret("first"), cluster.create_secret("second"));
     let page: Value = serde_json::from_str(&cluster.admin(&format!("get --raw {SECRETS}?limit=1"))).unwrap();
+    let created: u64 = cluster.admin("get namespace shop -o jsonpath={.metadata.resourceVersion}").parse().unwrap();
     cluster.admin("delete namespace shop");
     cluster.let_shop("ann");
     let (own, token) = (cluster.create_secret("own"), page["metadata"]["continue"].as_str().unwrap());
@@ -174,6 +175,13 @@ fn the_tenant_of_a_new_namespace_reads_nothing_of_the_old_one() {
     cluster.admin("label namespace shop changed=since");
     assert!(read(TENANT, "get", &format!("{exact}={own}")).contains(r#""name":"own""#));
     assert!(first_event(TENANT, &format!("{watch}={own}")).contains(r#""name":"later""#));
+
+    // The response does not depend on whether a selector matches an old object.
+    for name in ["second", "never"] {
+        let query = format!("{watch}={before}&fieldSelector=metadata.name={name}");
+        assert!(read(TENANT, "get", &query).contains("before the namespace"), "{name}");
+    }
+    assert!(first_event(TENANT, &format!("{watch}={}", created - 1)).contains(r#""name":"own""#));
 }
 
 #[test]
