@@ -249,6 +249,9 @@ pub(crate) async fn follow(leadership: Arc<Leadership>, followed: Followed, shut
         if let Some(term) = leadership.named_term() {
             leadership.fitness.elected(term.number, term.leader);
         }
+        if believed.is_some() {
+            leadership.fitness.has_leader(belief.term);
+        }
         let leads = {
             let metrics = leadership.replica.raft.metrics();
             let metrics = metrics.borrow_watched();

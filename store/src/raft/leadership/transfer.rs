@@ -22,7 +22,7 @@ const BETTER_VOTER_WAIT: Duration = Duration::from_millis(50);
 const LAG_ENTRIES_MAX: u64 = 16;
 
 /// The syncs that follow one another in a transfer: the last entry, two votes, and the first entry of the new term.
-const SYNCS_IN_TRANSFER: u32 = 4;
+pub(super) const SYNCS_IN_TRANSFER: u32 = 4;
 /// Between two questions whether the target of a transfer leads.
 const STATUS_POLL: Duration = Duration::from_millis(5);
 

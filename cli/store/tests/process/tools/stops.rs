@@ -7,12 +7,14 @@ use fairlead_proto::etcd::etcdserverpb as pb;
 use fairlead_proto::etcd::v3lockpb::LockRequest;
 use fairlead_proto::etcd::v3lockpb::lock_client::LockClient;
 use futures::StreamExt as _;
+use pb::kv_client::KvClient;
 use rustix::process::Signal;
 
-use super::{channel, cluster, eventually, start_all};
+use super::{channel, cluster, eventually, leader, start_all, strace};
 use crate::node::Node;
 
 const WAITERS: i64 = 200;
+const SLOW_SYNCS: &str = "-e trace=fdatasync -e inject=fdatasync:delay_exit=600ms";
 
 /// Three members, of which the first is a follower.
 async fn three() -> [Node; 3] {
@@ -47,6 +49,41 @@ async fn the_keys_of_waiters_go_with_their_member() {
     stopped.exit().await;
     let owners = futures::future::join_all(calls).await.into_iter().filter(|call| matches!(call, Ok(Ok(_))));
     assert_eq!((owners.count(), in_line().await), (1, 1));
+}
+
+#[tokio::test]
+async fn reads_that_require_a_leader_wait_for_a_slow_handover() {
+    let mut nodes = cluster::<3>();
+    nodes.iter_mut().for_each(|node| node.add("--unsafe-no-fsync=false"));
+    start_all(&mut nodes).await;
+    let mut straces = Vec::new();
+    for node in &nodes {
+        let Some(strace) = strace(node, &format!("-f -p {} {SLOW_SYNCS}", node.pid())).await else { return };
+        straces.push(strace);
+    }
+    // A leader allows the handover as much time as its own syncs take.
+    nodes[0].client().put(kv::put("key", "slow")).await.unwrap();
+    let leader = leader(&nodes).await;
+    nodes.swap(0, leader);
+    let [mut stopped, second, third] = nodes;
+    let mut reads = Vec::new();
+    let clients = [KvClient::new(channel(&second).await), KvClient::new(channel(&third).await)];
+    let reading = async {
+        for mut client in std::iter::repeat(clients).flatten() {
+            let mut request = tonic::Request::new(kv::key("key"));
+            request.metadata_mut().insert("hasleader", "true".parse().unwrap());
+            reads.push(fairlead_task::spawn(async move { client.range(request).await }));
+            tokio::time::sleep(Duration::from_millis(25)).await;
+        }
+    };
+    stopped.signal(Signal::TERM);
+    tokio::select! {
+        () = reading => {}
+        _ = stopped.exit() => {}
+    }
+    for read in futures::future::join_all(reads).await {
+        assert_eq!(read.unwrap().unwrap().get_ref().count, 1);
+    }
 }
 
 #[tokio::test]

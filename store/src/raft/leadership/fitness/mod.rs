@@ -15,11 +15,12 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::raft::leadership::Leadership;
+use crate::raft::leadership::transfer::SYNCS_IN_TRANSFER;
 use crate::raft::peers::messages::Bulletin;
 use crate::raft::peers::vitals::{Problem, Vitals};
 use priority::Losses;
 
-/// The election timeouts after which a transfer counts as failed.
+/// The election timeouts after which a transfer counts as failed, besides the time of its syncs.
 const HANDOVER_ELECTIONS: u32 = 3;
 /// How long clients may take to learn of its end.
 const HANDOVER_REST: std::time::Duration = std::time::Duration::from_millis(200);
@@ -67,10 +68,13 @@ impl Fitness {
 
     /// `leader` leads `term`.
     pub(super) fn elected(&self, term: u64, leader: u64) {
-        let (mut state, now) = (self.state(), Instant::now());
-        state.losses.elected(term, leader, now);
-        if let Some((_, until)) = state.handover.as_mut().filter(|(from, _)| *from < term) {
-            *until = (now + HANDOVER_REST).min(*until);
+        self.state().losses.elected(term, leader, Instant::now());
+    }
+
+    /// This member has a leader in `term` that can serve. That comes a sync later than the election, which names one.
+    pub(super) fn has_leader(&self, term: u64) {
+        if let Some((_, until)) = self.state().handover.as_mut().filter(|(from, _)| *from < term) {
+            *until = (Instant::now() + HANDOVER_REST).min(*until);
         }
     }
 }
@@ -120,8 +124,9 @@ impl Leadership {
 
     /// The target of a transfer from `term` is known to be there.
     pub(crate) fn expect_leader(&self, term: u64) {
-        self.fitness.state().handover =
-            Some((term, Instant::now() + HANDOVER_ELECTIONS * self.replica.timing.election));
+        let syncs = SYNCS_IN_TRANSFER * self.vitals().sync.slowest;
+        let until = Instant::now() + HANDOVER_ELECTIONS * self.replica.timing.election + syncs;
+        self.fitness.state().handover = Some((term, until));
     }
 
     /// Whether a missing leader is explained by a transfer.
