@@ -1,19 +1,9 @@
 #!/usr/bin/env bash
 # Runs rustfmt's check and clippy, tests included, and fails on a finding in a file that is newer than the first release.
 #
-# Findings in files of that release, moved or not, are counted but do not fail: those files get no lint pass. In a tree
-# without that commit every finding fails. The arguments go to cargo clippy.
+# Findings in the files of lint-exempt.txt are counted but do not fail: those get no lint pass. The arguments go to cargo clippy.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-
-readonly release=469ad0c
-
-# The files of the release, under their current names.
-released_files() {
-    git cat-file -e "$release^{commit}" 2>/dev/null || return 0
-    git ls-tree -r --name-only "$release"
-    git diff --name-only --find-renames -l0 --diff-filter=R "$release"
-}
 
 output=$(mktemp)
 trap 'rm -f "$output"' EXIT
@@ -46,4 +36,4 @@ findings "$@" | sort -u | awk -F: '
     END {
         printf "lint: %d findings in new files, %d in released files (exempt)\n", failed, exempt
         exit failed > 0
-    }' <(released_files) -
+    }' scripts/lint-exempt.txt -

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Lints the Python, shell and Go files that are newer than a release, tests included, and installs the tools for that.
+"""Lints the Python, shell and Go files, tests included, and installs the tools for that.
 
-Files of that release, moved or not, are exempt, but the Python that ruff.toml names for them has to parse them.
+The files in lint-exempt.txt are exempt, but the Python that ruff.toml names for them has to parse them.
 Python outside tests also has to be annotated, and to pass mypy.
 """
 
@@ -13,7 +13,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-RELEASE = "fcb3491a"
+EXEMPT = "scripts/lint-exempt.txt"
 SCRIPTS = Path(__file__).resolve().parent
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "fairlead")
 RUFF = CACHE / "lint/bin/ruff"
@@ -26,11 +26,10 @@ def git(*arguments: str) -> set[str]:
     return set(subprocess.check_output(["git", arguments[0], "-z", *arguments[1:]], text=True).split("\0")) - {""}
 
 
-def new_files(release: str) -> list[Path]:
-    released = git("ls-tree", "-r", "--name-only", release)
-    released |= git("diff", "--name-only", "--find-renames", "-l0", "--diff-filter=R", release)
+def new_files() -> list[Path]:
+    exempt = set(Path(EXEMPT).read_text().splitlines())
     present = git("ls-files", "--cached", "--others", "--exclude-standard")
-    return [path for path in map(Path, sorted(present - released)) if path.is_file()]
+    return [path for path in map(Path, sorted(present - exempt)) if path.is_file()]
 
 
 def first_line(path: Path) -> bytes:
@@ -97,14 +96,10 @@ def lint_go(files: list[Path]) -> Iterator[str]:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--release", default=RELEASE, metavar="COMMIT", help="whose files are exempt (%(default)s)")
-    release = parser.parse_args().release
-    if run("git", "cat-file", "-e", f"{release}^{{commit}}").returncode:
-        sys.exit(f"lint: the commit {release} tells new files from old ones; run `git fetch --unshallow` to get it")
+    argparse.ArgumentParser(description=__doc__).parse_args()
     os.chdir(run("git", "rev-parse", "--show-toplevel").stdout.strip())
     os.environ["PATH"] = f"{CACHE / 'bin'}{os.pathsep}{os.environ['PATH']}"
-    files = new_files(release)
+    files = new_files()
     if subprocess.run([SCRIPTS / "setup.sh", "lint"]).returncode:
         return 1
     exempt = [path for path in map(Path, sorted(git("ls-files", "*.py"))) if path.is_file() and path not in files]

@@ -6,6 +6,7 @@ import unittest
 from pathlib import Path
 
 LINT = Path(__file__).resolve().parents[1] / "lint_scripts.py"
+EXEMPT = "scripts/lint-exempt.txt"
 UNQUOTED = "#!/bin/sh\nrm $1\n"
 UNTYPED = "def double(number):\n    return 2 * number\n"
 SELF_ASSIGNED = "package p\n\nfunc {}(x int) int {{\n\tx = x\n\treturn x\n}}\n"
@@ -18,8 +19,12 @@ class Repository(unittest.TestCase):
         self.tree = Path(directory.name)
         self.write({"old.py": "import os\n", "old.sh": UNQUOTED})
         self.write({"p/go.mod": "module p\n\ngo 1.19\n", "p/old.go": SELF_ASSIGNED.format("Old")})
-        for command in "init -q", "add .", "-c user.name=test -c user.email=test@example.com commit -qm release":
-            self.git(command)
+        self.write({EXEMPT: "old.py
+old.sh
+p/old.go
+"})
+        self.git("init -q")
+        self.git("add .")
 
     def git(self, command):
         subprocess.check_call(["git", *command.split()], cwd=self.tree)
@@ -32,7 +37,7 @@ class Repository(unittest.TestCase):
     def check(self, files, *findings):
         """With these new files the lint prints each finding and fails, or passes if there is none."""
         self.write(files)
-        done = subprocess.run([LINT, "--release=HEAD"], cwd=self.tree, capture_output=True, text=True)
+        done = subprocess.run([LINT], cwd=self.tree, capture_output=True, text=True)
         self.assertEqual(done.returncode, int(bool(findings)), done.stdout + done.stderr)
         for finding in findings:
             self.assertRegex(done.stdout, finding)
@@ -43,7 +48,6 @@ class Repository(unittest.TestCase):
 
 class Scripts(Repository):
     def test_old_files_are_exempt_and_tests_need_no_annotations(self):
-        self.git("mv old.sh moved.sh")
         self.check({"tests/helper.py": UNTYPED, "sourced.sh": 'words=(a b)\necho "${words[@]}"\n'})
 
     def test_python(self):
@@ -57,7 +61,7 @@ class Scripts(Repository):
         self.check({"packaging/tests/alias.py": alias}, "alias.py:1.*Python 3.11")
         self.write({"cli/tests/conformance/cases/released.py": ""})
         self.git("add .")
-        self.git("-c user.name=test -c user.email=test@example.com commit -qm release")
+        self.write({EXEMPT: "old.py\nold.sh\np/old.go\ncli/tests/conformance/cases/released.py\n"})
         self.check({"cli/tests/conformance/cases/released.py": alias}, "released.py:1.*Python 3.11")
 
     def test_shell(self):

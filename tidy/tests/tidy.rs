@@ -645,6 +645,13 @@ fn starts_word(line: &str, at: usize, half: &str) -> bool {
 }
 
 #[test]
+fn every_file_that_is_exempt_from_the_lint_exists() {
+    let list = fs::read_to_string(top().join("scripts/lint-exempt.txt")).expect("readable");
+    let gone: Vec<_> = list.lines().filter(|path| !top().join(path).exists()).map(str::to_owned).collect();
+    assert_none(&gone, "give these their new paths in scripts/lint-exempt.txt, or delete their lines:");
+}
+
+#[test]
 fn every_dependency_comes_from_the_public_registry() {
     let lock = fs::read_to_string(top().join("Cargo.lock")).expect("Cargo.lock is committed");
     let sources: BTreeSet<_> = lock.lines().filter(|line| line.starts_with("source = ")).collect();
