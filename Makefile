@@ -174,7 +174,7 @@ kube-storage: ## the storage layer and watch cache of k8s.io/apiserver 0.37 on t
 	@$(call prepare,store-demo,debug)
 	$(call dev_build,etcd)
 	built=$$(realpath "$(CARGO_TARGET_DIR)")
-	scripts/go-build.sh cli/store/tests/kubernetes-storage "$$built/kubernetes-storage"
+	scripts/go-build.sh store/cli/tests/kubernetes-storage "$$built/kubernetes-storage"
 	"$$built/kubernetes-storage" -store "$$built/debug/etcd" -test.v -test.timeout=30m $(ARGS)
 
 lint: ## rustfmt's check and clippy, tests included; ruff, mypy, shellcheck, gofmt and go vet for new files

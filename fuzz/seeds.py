@@ -72,10 +72,10 @@ def api_yaml():
 
 
 def certificate():
-    rows = [line.split("|") for line in Path("tls/testdata/chains.txt").read_text().splitlines()]
+    rows = [line.split("|") for line in Path("lib/tls/testdata/chains.txt").read_text().splitlines()]
     der = {row[0]: base64.b64decode(row[1]) for row in rows if len(row) == 2}
     yield from (b"NEXT".join(der[each] for each in f"{row[4]},{row[3]}".split(",")) for row in rows if len(row) == 7)
-    yield from (path.read_bytes() for path in sorted(Path("tls/testdata").glob("*.key")))
+    yield from (path.read_bytes() for path in sorted(Path("lib/tls/testdata").glob("*.key")))
 
 
 def api_protobuf():
@@ -118,7 +118,7 @@ def kinds():
         empty = json.dumps({"apiVersion": json.loads(text).get("apiVersion"), "kind": kind}).encode()
         yield b"[%s,%s]" % (text, text if 2 * len(text) < SEED_BYTES_MAX else empty)
     good = Path("cli/tests/upstream/exchange.yaml").read_text().replace("WHO", "a").split("\n---\n")
-    good += (text for text in literals("apiserver/kinds/src/**/*.rs") if "apiVersion: " in text)
+    good += (text for text in literals("api/kinds/src/**/*.rs") if "apiVersion: " in text)
     yield from (together(text, text) for text in good)
 
 
@@ -181,13 +181,13 @@ def dashboard():
     secret = json.dumps({"apiVersion": "v1", "kind": "Secret", "metadata": {}, "data": {"a": "YQ=="}})
     yield f"---\n{secret}\n...\napiVersion: v1\nkind: List\nitems: [{secret}]\n"
     yield from (json.dumps([secret]), "2d3m20s", "512Mi", base64.urlsafe_b64encode(b'{"v":"meta.k8s.io/v1","rv":10}'))
-    yield "".join(f"{name} 1.5e3\n" for name in literals("dashboard/src/store/metrics.rs") if name.startswith("etcd_"))
+    yield "".join(f"{name} 1.5e3\n" for name in literals("tools/dashboard/src/store/metrics.rs") if name.startswith("etcd_"))
 
 
 def join():
     yield from ("https://10.0.0.1:6443", "https://[::1]", f"fairlead1.server.{'a' * 64}.{'b' * 64}")
     yield f"fairlead1.agent.{'a' * 64}.abcdef.{'c' * 16}"
-    yield from literals("launcher/src/config_file.rs", "launcher/src/manifests.rs")
+    yield from literals("cluster/launcher/src/config_file.rs", "cluster/launcher/src/manifests.rs")
 
 
 def log_blocks():
@@ -209,7 +209,7 @@ def kubeconfig():
 
 
 def journal():
-    yield from literals("journal/src/*.rs", "apiserver/journal/src/traces.rs")
+    yield from literals("api/journal/src/*.rs", "apiserver/journal/src/traces.rs")
     yield from (f"00-{'a' * 32}-{'b' * 16}-01", "scheduler;1000;5:20,6:10;9:3:queue:a,5:1:bind:")
     strings = b"".join(field(1, text) for text in (b"", b"pods", b"a", b"update"))
     yield strings + field(2, b"\x08\1\x20\2" + field(8, bytes([1, 2, 3] * 4)) + field(9, b"\1\2")) + b"\x18\2"
@@ -238,7 +238,7 @@ def scheduler_config():
 
 
 def signing_request():
-    return (base64.b64decode(Path(path).read_text().split("-----")[2]) for path in ("tls/testdata/p521.csr", "fuzz/names.csr"))
+    return (base64.b64decode(Path(path).read_text().split("-----")[2]) for path in ("lib/tls/testdata/p521.csr", "fuzz/names.csr"))
 
 
 def federation_token():
@@ -311,7 +311,7 @@ def archive():
 
 def snapshot_file():
     """A real backup as a script."""
-    with tarfile.open("cli/store/tests/fixtures/469ad0c/backup.tar.gz") as archive:
+    with tarfile.open("store/cli/tests/fixtures/469ad0c/backup.tar.gz") as archive:
         rest, script = archive.extractfile("backup.snap").read()[20:], b""
     while (kind := rest[0]) != 4:
         end = 9 + int.from_bytes(rest[1:5], "big")
@@ -361,12 +361,12 @@ def gateway_json():
 
 
 def settings():
-    for text in literals("cli/store/src/etcd_flags/etcd_flags_test.rs", "cli/store/src/etcd_flags/file.rs"):
+    for text in literals("store/cli/src/etcd_flags/etcd_flags_test.rs", "store/cli/src/etcd_flags/file.rs"):
         if text.startswith("-"):
             yield "\n".join(text.split())
         elif ": " in text:
             yield "--name=a\0DATA_DIR=d\0" + text
-    yield from (f"--{text}=1" for text in literals("cli/store/src/etcd_flags/table.rs") if re.fullmatch(r"[a-z0-9-]+", text))
+    yield from (f"--{text}=1" for text in literals("store/cli/src/etcd_flags/table.rs") if re.fullmatch(r"[a-z0-9-]+", text))
 
 
 def kubelet_config():

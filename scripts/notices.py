@@ -21,7 +21,7 @@ from urllib.parse import quote
 
 TOP = Path(__file__).resolve().parent.parent
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "fairlead"
-PACKAGES = {"fairlead": "cli", "etcd": "cli/store"}
+PACKAGES = {"fairlead": "cli", "etcd": "store/cli"}
 LICENCE_FILE = re.compile(r"(licen[sc]e|unlicense|copying|copyright|notice)(?!.*\.(rs|toml|yml)$)", re.I)
 NOT_LINKED = {"benches", "contrib", "examples", "tests"}
 

@@ -41,7 +41,7 @@ release_build() {
 # Tests, simulations and planted bugs: each program's root file, and cargo's selection. These are the units of `make test`, so that
 # after it only the example is compiled.
 declare -rA programs=(
-    [cluster-tests]='cli/store/tests/cluster/main.rs --test=cluster'
+    [cluster-tests]='store/cli/tests/cluster/main.rs --test=cluster'
     [cli-tests]='cli/tests/main.rs --test=integration'
     [simulation-tests]='chaos-tests/tests/simulation/main.rs --test=simulation'
     [mutation-tests]='chaos-tests/plane/run/src/lib.rs --tests'

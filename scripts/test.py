@@ -33,7 +33,7 @@ REPORTED_JOBS = 15
 
 # The patterns below match a job's name: `DIRECTORY:TARGET`, followed by the test's name if the job is a single test.
 # Binaries whose tests each start or simulate their own servers. Each of these tests gets a process.
-SPLIT = r"^(cli:integration|cli/store:(process|cluster)|chaos-tests(/plane/sim)?:simulation)$"
+SPLIT = r"^(cli:integration|store/cli:(process|cluster)|chaos-tests(/plane/sim)?:simulation)$"
 # Whole Kubernetes clusters. Their load comes in bursts that BUSY_MAX does not foresee, so at most one runs per core.
 CLUSTERS = r"^cli:integration (swap|upstream|differential|kubectl|dashboard|dev::network|chaos_kubeconfig)::"
 # They read Rust sources, such as examples, so any change of those ends their pass.

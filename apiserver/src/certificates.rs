@@ -343,7 +343,7 @@ mod tests {
     fn directory_with(files: &[(&str, &str)]) -> (tempfile::TempDir, Folder) {
         let place = tempfile::tempdir().unwrap();
         for (name, source) in files {
-            fs::copy(format!("../tls/testdata/{source}"), place.path().join(name)).unwrap();
+            fs::copy(format!("../lib/tls/testdata/{source}"), place.path().join(name)).unwrap();
         }
         let folder = Folder::open(place.path()).unwrap();
         (place, folder)
@@ -394,7 +394,7 @@ mod tests {
                 assert_eq!(started.is_ok(), starts, "{files:?}: {started:?}");
             }
             for (name, source) in files {
-                let original = fs::read(format!("../tls/testdata/{source}")).unwrap();
+                let original = fs::read(format!("../lib/tls/testdata/{source}")).unwrap();
                 assert_eq!(fs::read(place.path().join(name)).unwrap(), original, "{name} of {files:?}");
             }
         }
@@ -412,7 +412,7 @@ mod tests {
     fn admin_keeps_a_kubeconfig_with_a_users_credentials() {
         let (_place, folder) = directory_with(&[]);
         let path = folder.admin([127, 0, 0, 1].into(), 1).unwrap();
-        let theirs = STANDARD.encode(include_bytes!("../../tls/testdata/rsa.crt"));
+        let theirs = STANDARD.encode(include_bytes!("../../lib/tls/testdata/rsa.crt"));
         let user =
             format!("- name: other\n  user:\n    client-certificate-data: {theirs}\n    client-key-data: a2V5\n");
         let merged = fs::read_to_string(&path).unwrap().replace("contexts:", &format!("{user}contexts:"));

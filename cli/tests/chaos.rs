@@ -1,7 +1,7 @@
-//! `fairlead chaos` as a command: its exit statuses and what it says. `cli/store/tests` has more on the store's scenarios.
+//! `fairlead chaos` as a command: its exit statuses and what it says. `store/cli/tests` has more on the store's scenarios.
 
 #[allow(clippy::unwrap_used, reason = "a helper of the store's tests")]
-#[path = "../store/tests/process/chaos/command.rs"]
+#[path = "../../store/cli/tests/process/chaos/command.rs"]
 mod command;
 
 use std::fs;

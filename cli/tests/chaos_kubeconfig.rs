@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "the helpers below are part of tests")]
 
 #[allow(dead_code, reason = "the store's tests use the rest")]
-#[path = "../store/tests/process/chaos_endpoints/support.rs"]
+#[path = "../../store/cli/tests/process/chaos_endpoints/support.rs"]
 mod support;
 
 mod balancer;

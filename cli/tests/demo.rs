@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers below are part of tests")]
 
-#[path = "../store/tests/process/demo/harness.rs"]
+#[path = "../../store/cli/tests/process/demo/harness.rs"]
 mod harness;
 
 use std::collections::HashSet;

@@ -1,4 +1,4 @@
-//! Tests of `fairlead` and of Kubernetes on our store, linked as one binary. The store's own are in `cli/store/tests`.
+//! Tests of `fairlead` and of Kubernetes on our store, linked as one binary. The store's own are in `store/cli/tests`.
 
 mod apiserver;
 mod bench;
@@ -28,13 +28,13 @@ mod tools;
 mod upstream;
 
 #[allow(dead_code, clippy::unwrap_used, reason = "a helper of the store's tests")]
-#[path = "../store/tests/process/member.rs"]
+#[path = "../../store/cli/tests/process/member.rs"]
 mod member;
 #[allow(dead_code, clippy::unwrap_used, reason = "a helper of the store's tests")]
-#[path = "../store/tests/process/node.rs"]
+#[path = "../../store/cli/tests/process/node.rs"]
 mod node;
 #[allow(dead_code, reason = "a helper of the store's tests")]
-#[path = "../store/tests/cluster/settings.rs"]
+#[path = "../../store/cli/tests/cluster/settings.rs"]
 mod settings;
 
 /// The binary under test. Files that are shared with the store's tests take it, and `TOP`, from the crate's root.

@@ -4,7 +4,7 @@
 Usage: released_credentials.py write|check FAIRLEAD_BINARY FIXTURE.json FREE_PORT FREE_PORT
 
 `write` runs a release's binary and saves its tokens and encrypted Secrets. `check` gives them to the current one.
-The keys are those of tls/testdata, and the tokens last a century.
+The keys are those of lib/tls/testdata, and the tokens last a century.
 """
 
 import base64
@@ -21,7 +21,7 @@ from pathlib import Path
 
 MODE, BINARY, FIXTURE = sys.argv[1], Path(sys.argv[2]).resolve(), Path(sys.argv[3])
 STORE_PORT, APISERVER_PORT = sys.argv[4:]
-KEYS = Path(__file__).resolve().parents[2] / "tls/testdata"
+KEYS = Path(__file__).resolve().parents[2] / "lib/tls/testdata"
 CENTURY_HOURS = 876_000
 READY_WITHIN_SECONDS = 120
 

@@ -7,15 +7,16 @@ use std::sync::LazyLock;
 use fairlead_tls::{Certificate, PrivateKey, PublicKey, Purpose, Roots, pem};
 use libfuzzer_sys::fuzz_target;
 
-const CA: &[u8] = include_bytes!("../../tls/testdata/p256-ca.crt");
+const CA: &[u8] = include_bytes!("../../lib/tls/testdata/p256-ca.crt");
 const NOW: i64 = 1_800_000_000;
 /// The start of a SubjectPublicKeyInfo, which all P-256 keys share.
 const KEY_PREFIX_BYTES: usize = 27;
 /// The identifier of ECDSA with SHA-256, which follows the signed part.
 const ALGORITHM_BYTES: usize = 12;
 
-static KEY: LazyLock<PrivateKey> =
-    LazyLock::new(|| PrivateKey::from_pem(include_bytes!("../../tls/testdata/p256.key")).expect("the test key parses"));
+static KEY: LazyLock<PrivateKey> = LazyLock::new(|| {
+    PrivateKey::from_pem(include_bytes!("../../lib/tls/testdata/p256.key")).expect("the test key parses")
+});
 
 fn der_value(tag: u8, body: &[u8]) -> Vec<u8> {
     let head = match (body.len() as u16).to_be_bytes() {

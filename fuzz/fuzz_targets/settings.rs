@@ -7,10 +7,10 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
 #[allow(dead_code)]
-#[path = "../../cli/store/src/etcd_flags/mod.rs"]
+#[path = "../../store/cli/src/etcd_flags/mod.rs"]
 mod etcd_flags;
 #[allow(dead_code)]
-#[path = "../../cli/store/src/telemetry/rotation.rs"]
+#[path = "../../store/cli/src/telemetry/rotation.rs"]
 mod telemetry;
 
 fn os(bytes: &[u8]) -> OsString {

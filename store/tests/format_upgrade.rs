@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
 /// Relative to the crate, where cargo runs its tests.
-const FIXTURES: &str = "../cli/store/tests/fixtures";
+const FIXTURES: &str = "cli/tests/fixtures";
 
 fn unpack(name: &str) -> TempDir {
     let directory = tempfile::tempdir().expect("a directory");

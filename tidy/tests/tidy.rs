@@ -333,11 +333,11 @@ const STORE_ONLY: &[&str] = &[
 /// Libraries that only some rooms may name: (in code, where).
 const ROOMS: &[(&str, &[&str])] = &[
     // Telemetry names libraries to silence them.
-    ("openraft", &["store/src/raft/", "cli/store/src/telemetry.rs"]),
+    ("openraft", &["store/src/raft/", "store/cli/src/telemetry.rs"]),
     (
         "tonic::",
         &[
-            "http/",
+            "lib/http/",
             "proto/",
             "apiserver/storage/src/storage/etcd/slow_test.rs",
             "store/src/raft/",
@@ -346,9 +346,10 @@ const ROOMS: &[(&str, &[&str])] = &[
             "store/src/net",
             "store/src/metrics",
             "client/",
-            "journal/otlp/",
+            "store/client/",
+            "lib/otlp/",
             "cli/tests/",
-            "cli/store/tests/",
+            "store/cli/tests/",
             "nodeagent/",
             "chaos-tests/",
             "bench/",
@@ -358,7 +359,7 @@ const ROOMS: &[(&str, &[&str])] = &[
     (
         "axum::",
         &[
-            "http/",
+            "lib/http/",
             "store/src/rpc/",
             "store/src/http/",
             "store/src/net",
@@ -369,7 +370,7 @@ const ROOMS: &[(&str, &[&str])] = &[
             "apiserver/",
         ],
     ),
-    ("anyhow::", &["cli/", "chaos-tests/", "client/tests/", "client/examples/", "controllers/examples/"]),
+    ("anyhow::", &["cli/", "store/cli/", "chaos-tests/", "client/tests/", "client/examples/", "controllers/examples/"]),
 ];
 
 /// Calls that compile another copy of hyper's connections into the calling crate.
@@ -575,7 +576,7 @@ fn libraries_are_named_only_in_their_rooms() {
 #[test]
 fn http_connections_are_compiled_in_one_crate() {
     let mut offenders = Vec::new();
-    for (path, text) in rust().filter(|(path, _)| !path.starts_with("http/") && !path.contains("/tests/")) {
+    for (path, text) in rust().filter(|(path, _)| !path.starts_with("lib/http/") && !path.contains("/tests/")) {
         for (number, line) in text.lines().enumerate() {
             let calls = HTTP_CONNECTIONS.iter().filter(|call| line.contains(**call));
             offenders.extend(calls.map(|call| format!("{path}:{}: {call}", number + 1)));
@@ -587,7 +588,7 @@ fn http_connections_are_compiled_in_one_crate() {
 #[test]
 fn tls_clients_verify_through_one_crate() {
     // The store adds its own checks to that crate's, and probes verify nothing.
-    let exempt = ["tls/", "store/src/net/tls/", "nodeagent/pods/src/any_server.rs"];
+    let exempt = ["lib/tls/", "store/src/net/tls/", "nodeagent/pods/src/any_server.rs"];
     let mut offenders = Vec::new();
     for (path, text) in rust().filter(|(path, _)| !is_test(path) && !exempt.iter().any(|it| path.starts_with(it))) {
         let code = text.split("\nmod tests {").next().unwrap_or_default();

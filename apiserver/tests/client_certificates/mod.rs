@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::COMES_WITHIN;
 use super::etcd::Etcd;
 
-const DATA: &str = "../tls/testdata";
+const DATA: &str = "../lib/tls/testdata";
 
 fn data(name: &str) -> Vec<u8> {
     std::fs::read(format!("{DATA}/{name}")).unwrap()

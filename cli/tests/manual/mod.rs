@@ -4,7 +4,7 @@
 
 mod cluster;
 #[allow(dead_code, reason = "the store's tests use the rest")]
-#[path = "../../store/tests/process/manual/page.rs"]
+#[path = "../../../store/cli/tests/process/manual/page.rs"]
 mod page;
 
 use std::process::Command;

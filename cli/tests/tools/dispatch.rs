@@ -1,4 +1,4 @@
-//! `fairlead` reaches each of the store's commands. `cli/store/tests` checks what they do.
+//! `fairlead` reaches each of the store's commands. `store/cli/tests` checks what they do.
 
 use std::process::Command;
 

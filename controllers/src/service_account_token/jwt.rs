@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn p521_key_signs_with_es512() {
-        let signer = Signer::read(include_bytes!("../../../tls/testdata/p521.key")).unwrap();
+        let signer = Signer::read(include_bytes!("../../../lib/tls/testdata/p521.key")).unwrap();
         let token = signer.sign(&Value::from("claims")).unwrap();
         let parts: Vec<_> = token.split('.').map(|part| URL_SAFE_NO_PAD.decode(part).unwrap()).collect();
         assert!(parts[0].starts_with(br#"{"alg":"ES512","#));

@@ -19,7 +19,7 @@ use crate::{Credentials, Digest, Error, Registries};
 
 /// A body that never ends.
 const ENDLESS: &str = "endless";
-const TEST_FILES: &str = "../../tls/testdata";
+const TEST_FILES: &str = "../../lib/tls/testdata";
 
 /// Serves the status (with any headers) and the body that `respond` returns for the server's address and a request.
 async fn serve(respond: impl Fn(&str, &str) -> (String, String) + Send + 'static) -> String {

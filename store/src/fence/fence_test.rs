@@ -1,4 +1,4 @@
-//! The fence in apply, and in backups. `cli/store/tests/process/migration/back` has the tests with members and with etcd.
+//! The fence in apply, and in backups. `store/cli/tests/process/migration/back` has the tests with members and with etcd.
 
 use std::sync::Arc;
 

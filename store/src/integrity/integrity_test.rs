@@ -1,4 +1,4 @@
-//! Combinations of log and state that a crash or a mix-up leaves. `cli/store/tests/process/damage` damages single files.
+//! Combinations of log and state that a crash or a mix-up leaves. `store/cli/tests/process/damage` damages single files.
 
 use std::fs;
 use std::sync::Arc;

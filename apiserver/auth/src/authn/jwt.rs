@@ -261,7 +261,7 @@ mod tests {
             (SEC1, Some(SEC1_ID), "ES256"),
             (&testing::pem(256), None, "ES256"),
             (&testing::pem(384), None, "ES384"),
-            (include_str!("../../../../tls/testdata/p521.key"), None, "ES512"),
+            (include_str!("../../../../lib/tls/testdata/p521.key"), None, "ES512"),
         ] {
             let private = PrivateKey::read(pem.as_bytes()).unwrap();
             let public = PublicKey::read_all(pem.as_bytes()).unwrap();

@@ -4,7 +4,8 @@ use std::path::Path;
 
 use fairlead_chaos_tests::run::Verdict;
 
-const STYLE: &str = concat!(include_str!("../../../../dashboard/assets/base.css"), include_str!("../../../report.css"));
+const STYLE: &str =
+    concat!(include_str!("../../../../tools/dashboard/assets/base.css"), include_str!("../../../report.css"));
 
 /// One run on the page.
 #[derive(Clone, Debug)]

@@ -19,7 +19,7 @@ use crate::run::Verdict;
 use crate::scenario;
 
 const STYLE: &str = concat!(
-    include_str!("../../../../dashboard/assets/base.css"),
+    include_str!("../../../../tools/dashboard/assets/base.css"),
     include_str!("../../../report.css"),
     include_str!("style.css")
 );

@@ -95,7 +95,7 @@ kubectl label namespace default pod-security.kubernetes.io/enforce=restricted >/
 follow 'certs init' "s/--hosts '/&10.0.0.1,/"
 fairlead certs client admin >/dev/null
 echo AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX >archive.key
-kubectl create secret generic archive --from-file="$TESTS/../../store/tests/fixtures/archive.pub" >/dev/null
+kubectl create secret generic archive --from-file="$TESTS/../../../store/cli/tests/fixtures/archive.pub" >/dev/null
 install -d -m 2770 -g 65532 archive
 kubectl create -f - >/dev/null <<END
 {apiVersion: v1, kind: List, items: [

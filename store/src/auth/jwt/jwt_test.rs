@@ -5,7 +5,7 @@ use fairlead_tls::{PrivateKey, pem};
 use super::*;
 
 fn testdata(file: &str) -> String {
-    format!("../tls/testdata/{file}")
+    format!("../lib/tls/testdata/{file}")
 }
 
 fn keys(method: &str, private: &str, public: &str) -> Result<Keys, String> {

@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn ensure_never_overwrites_a_users_certificate_or_key() {
-        let fixture = |name: &str| fs::read(format!("../tls/testdata/{name}")).unwrap();
+        let fixture = |name: &str| fs::read(format!("../lib/tls/testdata/{name}")).unwrap();
         let (mut params, key) = (CertificateParams::default(), fairlead_tls::generate_key().unwrap());
         params.distinguished_name.push(DnType::OrganizationName, "etcd");
         (params.serial_number, params.not_after) = (Some(7.into()), rcgen::date_time_ymd(2001, 1, 1));

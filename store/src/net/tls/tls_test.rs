@@ -225,7 +225,7 @@ async fn changed_leaf_ca_and_crl_count_for_the_next_handshake() {
 
 /// Files that OpenSSL wrote.
 fn openssl_pair(name: &str) -> Files {
-    (format!("../tls/testdata/{name}.crt").into(), format!("../tls/testdata/{name}.key").into())
+    (format!("../lib/tls/testdata/{name}.crt").into(), format!("../lib/tls/testdata/{name}.key").into())
 }
 
 #[tokio::test]

@@ -235,7 +235,7 @@ mod tests {
     #[tokio::test]
     async fn published_rsa_and_p521_keys_verify_but_only_with_the_configured_algorithms() {
         let read =
-            |name: &str| PrivateKey::read(&std::fs::read(format!("../../tls/testdata/{name}.key")).unwrap()).unwrap();
+            |name: &str| PrivateKey::read(&std::fs::read(format!("../../lib/tls/testdata/{name}.key")).unwrap()).unwrap();
         let keys = ["rsa", "p521", "p384"].map(read);
         let server = issuer(Arc::new(Mutex::new(keys.iter().map(|key| key.public.clone()).collect()))).await;
         let oidc = oidc(&server);

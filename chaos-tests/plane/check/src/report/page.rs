@@ -7,7 +7,7 @@ use crate::run::{Run, seconds};
 use crate::{Checked, Report, Status, Verdict, Violation};
 
 const STYLE: &str = concat!(
-    include_str!("../../../../../dashboard/assets/base.css"),
+    include_str!("../../../../../tools/dashboard/assets/base.css"),
     include_str!("../../../../report.css"),
     include_str!("style.css")
 );

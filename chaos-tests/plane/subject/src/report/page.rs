@@ -7,7 +7,7 @@ use fairlead_plane_check::report::escaped;
 use super::{Case, Entry, Lane, PAGE, Report, Verdict, directory_name};
 
 const STYLE: &str = concat!(
-    include_str!("../../../../../dashboard/assets/base.css"),
+    include_str!("../../../../../tools/dashboard/assets/base.css"),
     include_str!("../../../../report.css"),
     ":root{--key:7rem}pre{white-space:pre-wrap}.name{white-space:nowrap}",
     ".strip{background:var(--card);margin:1.5px 0}.strip i{position:absolute;inset-block:0;width:3px}"

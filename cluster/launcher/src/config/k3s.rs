@@ -209,7 +209,8 @@ mod tests {
 
     #[test]
     fn the_manual_lists_each_absent_feature() {
-        let (_, section) = include_str!("../../../docs/moving-from-k3s.md").split_once("## Absent features").unwrap();
+        let (_, section) =
+            include_str!("../../../../docs/moving-from-k3s.md").split_once("## Absent features").unwrap();
         for (keys, _, feature) in ABSENT.into_iter().chain([("cluster-cidr", "", IPV6)]) {
             let row = section.lines().find(|row| row.starts_with(&format!("| {feature} |"))).expect(feature);
             assert!(keys.split(' ').all(|key| row.contains(&format!("`{key}`"))), "{row}");

@@ -532,7 +532,7 @@ mod tests {
 
     #[test]
     fn request_with_a_p521_key_is_verified() {
-        let mut request = pem::blocks(include_bytes!("../../../../tls/testdata/p521.csr")).remove(0);
+        let mut request = pem::blocks(include_bytes!("../../../../lib/tls/testdata/p521.csr")).remove(0);
         let check = |der: &[u8]| signed(&STANDARD.encode(fairlead_tls::pem::encode("CERTIFICATE REQUEST", der)));
         assert_eq!(check(&request.bytes), Ok(()));
         *request.bytes.last_mut().unwrap() ^= 1;

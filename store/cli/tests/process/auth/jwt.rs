@@ -13,7 +13,7 @@ pub(super) fn options(method: &str, option: &str, file: &str) -> String {
 
 fn testdata(file: &str) -> String {
     // Not the directory of the build: clones share their target directory.
-    format!("{}/../../tls/testdata/{file}", std::env::current_dir().unwrap().display())
+    format!("{}/../../lib/tls/testdata/{file}", std::env::current_dir().unwrap().display())
 }
 
 async fn exchange(method: &str, file: &str) {
