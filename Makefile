@@ -90,21 +90,21 @@ conformance: ## mixes of our components and upstream's, then our cases for Kuber
 	$(call prepare,conformance,debug)
 	$(call dev_build,fairlead)
 	export FAIRLEAD_BIN="$(BINARY)" FAIRLEAD_KUBERNETES_BIN=$${FAIRLEAD_KUBERNETES_BIN:-$(KUBERNETES_BIN)}
-	for cluster in $(or $(CLUSTERS),ours); do cli/tests/conformance/run.sh $$cluster "$${CASES:-}"; done
+	for cluster in $(or $(CLUSTERS),ours); do e2e/conformance/run.sh $$cluster "$${CASES:-}"; done
 
 machines: ## follow the manual on three machines in network namespaces, as root; PACKAGE=FILE.deb tests that package
 	@export FAIRLEAD_KUBERNETES_BIN=$${FAIRLEAD_KUBERNETES_BIN:-$(KUBERNETES_BIN)}
-	if [ -n "$(PACKAGE)" ]; then FAIRLEAD_PACKAGE="$(PACKAGE)" exec cli/tests/machines/run.sh $(ARGS); fi
+	if [ -n "$(PACKAGE)" ]; then FAIRLEAD_PACKAGE="$(PACKAGE)" exec e2e/machines/run.sh $(ARGS); fi
 	$(call prepare,machines,debug)
 	$(call dev_build,fairlead)
-	FAIRLEAD_BIN="$(BINARY)" cli/tests/machines/run.sh $(ARGS)
+	FAIRLEAD_BIN="$(BINARY)" e2e/machines/run.sh $(ARGS)
 
 vm: ## the package on two Debian machines with systemd and cgroup v2 under qemu, as root; PACKAGE=FILE.deb, ARGS=parts
 	@[ -n "$(PACKAGE)" ] || $(MAKE) --no-print-directory build
 	$(call prepare,vm,debug)
 	tests=$$(cargo build --locked --workspace --test conformance --message-format=json-render-diagnostics |
 		jq -r 'select(.target.name == "conformance").executable')
-	FAIRLEAD_PACKAGE="$(PACKAGE)" FAIRLEAD_BIN=bin/fairlead FAIRLEAD_CONTAINER_TESTS=$$tests cli/tests/vm/run.sh $(ARGS)
+	FAIRLEAD_PACKAGE="$(PACKAGE)" FAIRLEAD_BIN=bin/fairlead FAIRLEAD_CONTAINER_TESTS=$$tests e2e/vm/run.sh $(ARGS)
 
 network: ## an application on three nodes with each network backend, as root; BACKENDS=names runs some
 	@FAIRLEAD_BACKENDS="$(or $(BACKENDS),vxlan host-gw ipip bgp vxlan+bridge host-gw+plugins)" $(MAKE) --no-print-directory test ARGS=--only=cli:integration TEST=an_application_works_across_nodes
@@ -115,13 +115,13 @@ ingress: ## random Ingresses give the same results as on nginx; SEEDS=500
 opensearch: ## a million log lines reach OpenSearch exactly once while it and the agents are killed, as root; LOG_LINES=N
 	@$(call prepare,opensearch,debug)
 	$(call dev_build,fairlead)
-	FAIRLEAD_BIN="$(BINARY)" OPENSEARCH="$(CACHE)/opensearch" LOG_LINES=$(or $(LOG_LINES),1000000) cli/tests/machines/run.sh logs
+	FAIRLEAD_BIN="$(BINARY)" OPENSEARCH="$(CACHE)/opensearch" LOG_LINES=$(or $(LOG_LINES),1000000) e2e/machines/run.sh logs
 
 s3: ## a cluster loses a namespace and all servers' disks, and comes back from SeaweedFS, as root
 	@export FAIRLEAD_KUBERNETES_BIN=$${FAIRLEAD_KUBERNETES_BIN:-$(KUBERNETES_BIN)}
 	$(call prepare,s3,debug)
 	$(call dev_build,fairlead)
-	FAIRLEAD_BIN="$(BINARY)" cli/tests/machines/run.sh s3
+	FAIRLEAD_BIN="$(BINARY)" e2e/machines/run.sh s3
 
 trial: ## `etcd trial` in real etcd clusters under load and faults, 10 minutes each; ETCD="etcd /path/to/etcd-3.6" ARGS="--only equal"
 	@$(call prepare,store-test,debug)
@@ -164,7 +164,7 @@ helm: ## install the Helm chart on `fairlead server`, and upgrade, resize and br
 	@export FAIRLEAD_KUBERNETES_BIN=$${FAIRLEAD_KUBERNETES_BIN:-$(KUBERNETES_BIN)}
 	$(call etcd_image,helm)
 	[ -n "$${FAIRLEAD_BIN:-}" ] || $(call dev_build,fairlead)
-	ETCD_IMAGE=$$image FAIRLEAD_BIN=$${FAIRLEAD_BIN:-$(BINARY)} cli/tests/machines/run.sh helm
+	ETCD_IMAGE=$$image FAIRLEAD_BIN=$${FAIRLEAD_BIN:-$(BINARY)} e2e/machines/run.sh helm
 
 kubeadm: ## kubeadm's init, two joins and an upgrade with the image, as root; OLD_IMAGE=FILE.oci.tar upgrades from that
 	@$(call etcd_image,kubeadm)

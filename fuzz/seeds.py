@@ -117,7 +117,7 @@ def kinds():
     for kind, text, _, _ in fixtures():
         empty = json.dumps({"apiVersion": json.loads(text).get("apiVersion"), "kind": kind}).encode()
         yield b"[%s,%s]" % (text, text if 2 * len(text) < SEED_BYTES_MAX else empty)
-    good = Path("cli/tests/upstream/exchange.yaml").read_text().replace("WHO", "a").split("\n---\n")
+    good = Path("e2e/upstream/exchange.yaml").read_text().replace("WHO", "a").split("\n---\n")
     good += (text for text in literals("api/kinds/src/**/*.rs") if "apiVersion: " in text)
     yield from (together(text, text) for text in good)
 

@@ -97,7 +97,7 @@ stage() (
     for other in "${other_names[@]}"; do ln -s ../../../bin/fairlead "$prefix/lib/fairlead/bin/$other"; done
     for other in why trace history; do ln -s fairlead "$prefix/bin/kubectl-$other"; done
     install -Dm644 -t "$units" packaging/systemd/*.service
-    install -Dm644 -t "$prefix/share/fairlead" packaging/haproxy/haproxy.cfg
+    install -Dm644 -t "$prefix/share/fairlead" packaging/haproxy/haproxy.cfg packaging/monitoring.yaml
     cd "$prefix/share"
     "$binary" man man/man1
     gzip -9n man/man1/*.1

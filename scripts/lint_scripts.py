@@ -43,7 +43,7 @@ def language(path: Path) -> str | None:
 
 
 def is_test(path: Path) -> bool:
-    return "tests" in path.parts[:-1] or path.name.startswith("test_")
+    return path.parts[0] == "e2e" or "tests" in path.parts[:-1] or path.name.startswith("test_")
 
 
 def run(*command: str | Path, directory: Path = Path()) -> subprocess.CompletedProcess[str]:

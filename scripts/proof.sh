@@ -42,7 +42,7 @@ release_build() {
 # after it only the example is compiled.
 declare -rA programs=(
     [cluster-tests]='store/cli/tests/cluster/main.rs --test=cluster'
-    [cli-tests]='cli/tests/main.rs --test=integration'
+    [cli-tests]='e2e/main.rs --test=integration'
     [simulation-tests]='chaos-tests/tests/simulation/main.rs --test=simulation'
     [mutation-tests]='chaos-tests/plane/run/src/lib.rs --tests'
     [history]='chaos-tests/examples/history.rs --example=history'

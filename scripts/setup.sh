@@ -38,7 +38,7 @@ check_rust() {
 }
 
 # Asks one of our modules, because an older Go may switch to the toolchain that it names.
-has_go() { go -C "$(dirname "$0")/../cli/tests/node/plugins" list -m >/dev/null 2>&1; }
+has_go() { go -C "$(dirname "$0")/../e2e/node/plugins" list -m >/dev/null 2>&1; }
 
 has_python() { python3 -c "import sys; sys.exit(sys.version_info < (${python_min/./, }))" 2>/dev/null; }
 
@@ -131,7 +131,7 @@ find_missing() {
     has chromium || need chromium
     has chromedriver || need chromium-driver
     /usr/bin/python3 -c 'import selenium' 2>/dev/null || need python3-selenium
-    # The client of cli/tests/conformance.
+    # The client of e2e/conformance.
     /usr/bin/python3 -c 'import websocket, yaml' 2>/dev/null || need python3-{websocket,yaml}
     if [ "$what" = vm ]; then
         has qemu-system-x86_64 || need qemu-system-x86

@@ -1,4 +1,4 @@
-"""Tests `make proof`'s bookkeeping, in a repository of its own with stand-ins for the programs. cli/tests/proof.rs runs it."""
+"""Tests `make proof`'s bookkeeping, in a repository of its own with stand-ins for the programs. e2e/proof.rs runs it."""
 
 import fcntl
 import os

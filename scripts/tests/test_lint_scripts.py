@@ -59,10 +59,10 @@ class Scripts(Repository):
         alias = "type Name = str\n"
         self.check({"tests/alias.py": alias})
         self.check({"packaging/tests/alias.py": alias}, "alias.py:1.*Python 3.11")
-        self.write({"cli/tests/conformance/cases/released.py": ""})
+        self.write({"e2e/conformance/cases/released.py": ""})
         self.git("add .")
         self.write({EXEMPT: "old.py\nold.sh\np/old.go\ncli/tests/conformance/cases/released.py\n"})
-        self.check({"cli/tests/conformance/cases/released.py": alias}, "released.py:1.*Python 3.11")
+        self.check({"e2e/conformance/cases/released.py": alias}, "released.py:1.*Python 3.11")
 
     def test_shell(self):
         self.check({"tests/a b.sh": UNQUOTED, "tool": UNQUOTED}, "a b.sh:2.*SC2086", "tool:2.*SC2086")

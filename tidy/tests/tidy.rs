@@ -348,7 +348,7 @@ const ROOMS: &[(&str, &[&str])] = &[
             "client/",
             "store/client/",
             "lib/otlp/",
-            "cli/tests/",
+            "e2e/",
             "store/cli/tests/",
             "nodeagent/",
             "chaos-tests/",
@@ -370,7 +370,10 @@ const ROOMS: &[(&str, &[&str])] = &[
             "apiserver/",
         ],
     ),
-    ("anyhow::", &["cli/", "store/cli/", "chaos-tests/", "client/tests/", "client/examples/", "controllers/examples/"]),
+    (
+        "anyhow::",
+        &["cli/", "e2e/", "store/cli/", "chaos-tests/", "client/tests/", "client/examples/", "controllers/examples/"],
+    ),
 ];
 
 /// Calls that compile another copy of hyper's connections into the calling crate.
@@ -451,8 +454,12 @@ fn rust() -> impl Iterator<Item = (String, String)> {
     texts().into_iter().filter(|(path, _)| path.ends_with(".rs"))
 }
 
+fn is_integration_test(path: &str) -> bool {
+    path.starts_with("e2e/") || path.contains("/tests/")
+}
+
 fn is_test(path: &str) -> bool {
-    path.contains("/tests/") || path.contains("_test/") || path.ends_with("_test.rs")
+    is_integration_test(path) || path.contains("_test/") || path.ends_with("_test.rs")
 }
 
 #[track_caller]
@@ -576,7 +583,7 @@ fn libraries_are_named_only_in_their_rooms() {
 #[test]
 fn http_connections_are_compiled_in_one_crate() {
     let mut offenders = Vec::new();
-    for (path, text) in rust().filter(|(path, _)| !path.starts_with("lib/http/") && !path.contains("/tests/")) {
+    for (path, text) in rust().filter(|(path, _)| !path.starts_with("lib/http/") && !is_integration_test(path)) {
         for (number, line) in text.lines().enumerate() {
             let calls = HTTP_CONNECTIONS.iter().filter(|call| line.contains(**call));
             offenders.extend(calls.map(|call| format!("{path}:{}: {call}", number + 1)));
@@ -684,10 +691,14 @@ fn every_integration_test_is_part_of_a_binary() {
     let has = |path: String, wanted: &str| texts.get(&path).is_some_and(|text| text.contains(wanted));
     let mut offenders = Vec::new();
     for path in texts.keys().filter(|path| path.ends_with(".rs")) {
-        let Some((package, file)) = path.split_once("/tests/") else { continue };
+        let (package, folder, file) = match (path.strip_prefix("e2e/"), path.split_once("/tests/")) {
+            (Some(file), _) => ("cli", "e2e".to_owned(), file),
+            (None, Some((package, file))) => (package, format!("{package}/tests"), file),
+            (None, None) => continue,
+        };
         let name = file.split(['/', '.']).next().unwrap_or_default();
         let is_linked = name == "main"
-            || has(format!("{package}/tests/main.rs"), &format!("\nmod {name};"))
+            || has(format!("{folder}/main.rs"), &format!("\nmod {name};"))
             || has(format!("{package}/Cargo.toml"), &format!("[[test]]\nname = \"{name}\""));
         if !is_linked && has(format!("{package}/Cargo.toml"), "autotests = false") {
             offenders.push(path.clone());

@@ -1,4 +1,4 @@
-//! What real clusters show badly: the queries sent, failed reads, cycles and hostile text. `cli/tests/why` has the causes.
+//! What real clusters show badly: the queries sent, failed reads, cycles and hostile text. `e2e/why` has the causes.
 
 use fairlead_api::body::{self, Form};
 use fairlead_api::json::Unknown;

@@ -15,7 +15,7 @@ use crate::node::PATIENCE;
 
 /// Runs our store with a long election timeout, so that only the test's faults cause elections.
 pub(super) fn patient_store() -> String {
-    format!("--store-binary={}/cli/tests/patient-store.sh", crate::TOP)
+    format!("--store-binary={}/e2e/patient-store.sh", crate::TOP)
 }
 
 pub(super) struct Demo {
