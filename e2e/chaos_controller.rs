@@ -78,7 +78,7 @@ fn build(source: &str, name: &str) -> Option<PathBuf> {
         fairlead_dev::skip!("there is no Go here that is new enough");
         return None;
     }
-    let built = Command::new("../scripts/go-build.sh").arg(source).arg(&operator).status();
+    let built = Command::new("../dev/scripts/go-build.sh").arg(source).arg(&operator).status();
     assert!(built.is_ok_and(|status| status.success()), "{source} does not build");
     Some(operator)
 }

@@ -1,4 +1,4 @@
-//! `store-bench pods`: writes, updates and reads generated pods on a running member, for `scripts/large.py`.
+//! `store-bench pods`: writes, updates and reads generated pods on a running member, for `e2e/suites/large.py`.
 //!
 //! The size alone determines the pods, so separate invocations agree on them.
 

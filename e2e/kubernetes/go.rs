@@ -18,7 +18,7 @@ pub(crate) async fn program() -> anyhow::Result<Option<PathBuf>> {
         return Ok(None);
     }
     let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join("client-go-program");
-    install(Command::new("../scripts/go-build.sh").arg(SOURCE).arg(&program)).await.context("go build")?;
+    install(Command::new("../dev/scripts/go-build.sh").arg(SOURCE).arg(&program)).await.context("go build")?;
     Ok(Some(program))
 }
 

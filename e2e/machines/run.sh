@@ -28,7 +28,7 @@ for program in busybox curl etcd etcdctl ip kubectl nft nsenter openssl python3 
 done
 ! ldd "$(command -v busybox)" &>/dev/null || cannot_run 'busybox is not statically linked'
 if [[ " $* " == *' monitoring '* ]]; then
-    # Where scripts/setup.sh installs a Prometheus with Kubernetes discovery.
+    # Where dev/scripts/setup.sh installs a Prometheus with Kubernetes discovery.
     PATH=${XDG_CACHE_HOME:-$HOME/.cache}/fairlead/prometheus/bin:$PATH
     for program in prometheus prometheus-node-exporter; do command -v $program >/dev/null || cannot_run "there is no $program"; done
     grep -qaF discovery/kubernetes "$(command -v prometheus)" || cannot_run "this prometheus lacks Kubernetes discovery, as Debian's does"
@@ -39,13 +39,13 @@ fi
 [[ ! " $* " =~ \ (archive|s3)\  ]] || command -v zstd >/dev/null || cannot_run 'there is no zstd'
 [[ " $* " != *' defaults '* ]] || type dig dnsmasq jq perl &>/dev/null || cannot_run 'one of dig, dnsmasq, jq and perl is missing'
 [[ " $* " != *' node '* ]] || type dig dnsmasq &>/dev/null || cannot_run 'there is no dig or no dnsmasq'
-[[ ! " $* " =~ \ (features|kubelet|restart)\  ]] || reason=$(PATH=$PATH:/usr/local/go/bin "$here/../../scripts/setup.sh" check-go 2>&1) ||
+[[ ! " $* " =~ \ (features|kubelet|restart)\  ]] || reason=$(PATH=$PATH:/usr/local/go/bin "$here/../../dev/scripts/setup.sh" check-go 2>&1) ||
     cannot_run "$reason"
 weed=${FAIRLEAD_WEED:-${XDG_CACHE_HOME:-$HOME/.cache}/fairlead/seaweedfs/bin/weed}
-[[ " $* " != *' s3 '* ]] || [ -x "$weed" ] || cannot_run 'there is no SeaweedFS; run scripts/setup.sh s3'
+[[ " $* " != *' s3 '* ]] || [ -x "$weed" ] || cannot_run 'there is no SeaweedFS; run dev/scripts/setup.sh s3'
 if [[ " $* " == *' helm '* ]]; then
     PATH=${XDG_CACHE_HOME:-$HOME/.cache}/fairlead/helm/bin:$PATH
-    type helm jq &>/dev/null || cannot_run 'there is no helm or no jq; run scripts/setup.sh helm'
+    type helm jq &>/dev/null || cannot_run 'there is no helm or no jq; run dev/scripts/setup.sh helm'
     [ -f "${ETCD_IMAGE:-}" ] || { echo 'set ETCD_IMAGE' >&2; exit 1; }
 fi
 unshare "${namespaces[@]}" true || cannot_run 'the machines need root, with the right to create namespaces'
@@ -83,7 +83,7 @@ fi
 for part; do
     mkdir "$top/$part"
     release=${RELEASE_BIN:-}
-    [[ ! $part =~ ^(upgrade|upgrade-tenants|rolling|cuts-mixed)$ ]] || release=${release:-$("$here/../../scripts/previous-release.sh")}
+    [[ ! $part =~ ^(upgrade|upgrade-tenants|rolling|cuts-mixed)$ ]] || release=${release:-$("$here/../../dev/scripts/previous-release.sh")}
     SECONDS=0
     env -i -C "$top/$part" PATH="$bin:$PATH" HOME="$top/$part" TESTS="$here" CGROUP="$cgroup-$part" PLUGINS="$top/plugins" \
         LOAD="$top/load" FAIRLEAD_WEED="$weed" OPENSEARCH="${OPENSEARCH:-}" LOG_LINES="${LOG_LINES:-6000}" \

@@ -74,7 +74,7 @@ fn the_directories_of_a_released_server_and_hub_open_whole() {
 
 #[test]
 fn the_configuration_page_matches_the_help_texts() {
-    let arguments = ["../scripts/configuration.py", env!("CARGO_BIN_EXE_fairlead"), "--check"];
+    let arguments = ["../dev/scripts/configuration.py", env!("CARGO_BIN_EXE_fairlead"), "--check"];
     let output = Command::new("python3").args(arguments).output().unwrap();
     let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
     assert!(output.status.success(), "{stdout}{stderr}");

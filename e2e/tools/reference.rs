@@ -72,7 +72,7 @@ fn completions_and_man_pages_have_every_flag_of_the_help_texts() {
 
 #[test]
 fn the_packages_link_every_other_name_of_the_binary() {
-    let [main, script] = ["src/main.rs", "../scripts/dist.sh"].map(|path| std::fs::read_to_string(path).unwrap());
+    let [main, script] = ["src/main.rs", "../dev/scripts/dist.sh"].map(|path| std::fs::read_to_string(path).unwrap());
     let dispatched = Regex::new(r#"Some\("([a-z-]+)"\) => return"#).unwrap();
     let names: BTreeSet<_> = dispatched.captures_iter(&main).map(|found| found.get(1).unwrap().as_str()).collect();
     let linked = script.split_once("other_names=(").unwrap().1.split_once(')').unwrap().0;

@@ -17,18 +17,18 @@ for part; do
     [ -e "$here/parts/$part.sh" ] || { echo "there is no part $part" >&2; exit 1; }
 done
 [ "$(id -u)" = 0 ] || { echo 'the machines need root' >&2; exit 1; }
-[[ " $* " != *' features '* ]] || PATH=$PATH:/usr/local/go/bin "$here/../../scripts/setup.sh" check-go
+[[ " $* " != *' features '* ]] || PATH=$PATH:/usr/local/go/bin "$here/../../dev/scripts/setup.sh" check-go
 
 top=$(mktemp -d -t fairlead-vm-XXXXXX)
 trap 'if [ -n "${FAIRLEAD_KEEP:-}" ]; then echo "disks and logs are in $top"; else rm -rf "$top"; fi' EXIT
 if [ -n "${FAIRLEAD_PACKAGE:-}" ]; then
     cp "$FAIRLEAD_PACKAGE" "$top/fairlead.deb"
 else
-    "$here/../../scripts/dist.sh" "${FAIRLEAD_BIN:?or FAIRLEAD_PACKAGE must be set}" "$top/dist" deb
+    "$here/../../dev/scripts/dist.sh" "${FAIRLEAD_BIN:?or FAIRLEAD_PACKAGE must be set}" "$top/dist" deb
     mv "$top"/dist/*.deb "$top/fairlead.deb"
 fi
 [[ " $* " != *' containers '* ]] || strip -o "$top/container-tests" "${FAIRLEAD_CONTAINER_TESTS:?names no program}"
-[[ " $* " != *' upgrade '* ]] || strip -o "$top/release" "${RELEASE_BIN:-$("$here/../../scripts/previous-release.sh")}"
+[[ " $* " != *' upgrade '* ]] || strip -o "$top/release" "${RELEASE_BIN:-$("$here/../../dev/scripts/previous-release.sh")}"
 
 [[ " $* " != *' features '* ]] ||
     CGO_ENABLED=0 PATH=$PATH:/usr/local/go/bin go -C "$here/../node/plugins" build -buildvcs=false -ldflags=-s -o "$top/plugins"

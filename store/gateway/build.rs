@@ -14,6 +14,6 @@ fn main() {
         .arg(out.join("etcd.descriptors"))
         .args(["etcd/rpc.proto", "etcd/lock.proto", "etcd/election.proto"])
         .status()
-        .expect("cannot run protoc; scripts/setup.sh installs it");
+        .expect("cannot run protoc; dev/scripts/setup.sh installs it");
     assert!(status.success(), "protoc failed: {status}");
 }

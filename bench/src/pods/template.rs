@@ -1,6 +1,6 @@
 //! The pod templates: encoded keys and values, with placeholders of fixed length for all that differs between pods.
 //!
-//! `scripts/pod_templates/main.py` writes `templates.pb.zst`, which is a [`Templates`] message inside zstd.
+//! `dev/scripts/pod_templates/main.py` writes `templates.pb.zst`, which is a [`Templates`] message inside zstd.
 
 use std::sync::LazyLock;
 

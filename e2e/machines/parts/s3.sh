@@ -37,7 +37,7 @@ download() {
     for key in $(grep -oP "(?<=<Key>)$1[^<]*" listing.xml); do "${get[@]}" --create-dirs -o "$2/$key" "$S3_ENDPOINT/backups/$key"; done
 }
 
-AWS_ACCESS_KEY_ID=$ID AWS_SECRET_ACCESS_KEY=$SECRET "$TESTS/../../scripts/seaweedfs.sh" "$PWD/weed" "${S3_ENDPOINT#*//}" backups &>weed.out &
+AWS_ACCESS_KEY_ID=$ID AWS_SECRET_ACCESS_KEY=$SECRET "$TESTS/../suites/seaweedfs.sh" "$PWD/weed" "${S3_ENDPOINT#*//}" backups &>weed.out &
 eventually test -e weed/ready
 build_image
 for machine in 1 2 3 4; do boot $machine; done

@@ -93,7 +93,7 @@ impl Fixture {
     async fn dig_raw(&self, arguments: &str) -> String {
         let mut dig = tokio::process::Command::new("dig");
         dig.args(["-r", "@127.0.0.1", "-p", &self.address.port().to_string(), "+time=30", "+tries=1", "+nosearch"]);
-        let output = dig.args(arguments.split(' ')).output().await.expect("dig is installed (scripts/setup.sh)");
+        let output = dig.args(arguments.split(' ')).output().await.expect("dig is installed (dev/scripts/setup.sh)");
         String::from_utf8(output.stdout).unwrap()
     }
 

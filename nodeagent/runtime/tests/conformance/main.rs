@@ -28,7 +28,7 @@ use fixture::Fixture;
 const CASE_TIMEOUT: Duration = Duration::from_secs(180);
 const PROOF_TIMEOUT: Duration = Duration::from_secs(1800);
 
-/// Whether this is a long run of `scripts/proof.sh`.
+/// Whether this is a long run of `dev/scripts/proof.sh`.
 fn is_proof() -> bool {
     std::env::var_os("FAIRLEAD_PROOF").is_some()
 }

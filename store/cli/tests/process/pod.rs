@@ -422,7 +422,7 @@ async fn the_liveness_probe_counts_only_once_the_member_has_responded() {
 fn the_chart_rejects_wrong_values() {
     let output = std::process::Command::new(format!("{}/packaging/tests/helm-values.sh", crate::TOP)).output().unwrap();
     if output.status.code() == Some(77) {
-        return println!("skipped: there is no helm or no promtool; run scripts/setup.sh");
+        return println!("skipped: there is no helm or no promtool; run dev/scripts/setup.sh");
     }
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

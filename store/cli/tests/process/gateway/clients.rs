@@ -9,7 +9,7 @@ use crate::node::{Node, eventually};
 /// `/service/demo/leader`.
 const LEADER: &str = "L3NlcnZpY2UvZGVtby9sZWFkZXI=";
 
-/// The requests are those of Patroni's `etcd3` module; `scripts/patroni.sh` runs Patroni itself.
+/// The requests are those of Patroni's `etcd3` module; `e2e/suites/patroni.sh` runs Patroni itself.
 #[tokio::test]
 async fn patronis_requests_elect_a_leader_and_fail_over() {
     let node = member("").await;

@@ -1,0 +1,1 @@
+"""The parts of dev/scripts/test.py that run no test."""

@@ -1,1 +1,0 @@
-"""The parts of scripts/test.py that run no test."""
