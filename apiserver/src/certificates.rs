@@ -14,14 +14,15 @@
 
 mod authority;
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write as _};
+use std::fs;
+use std::io;
 use std::net::IpAddr;
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use fairlead_files::Durability;
 use fairlead_tls::{Certificate, IssuingKey, PrivateKey, pem};
 
 use authority::{Authority, Use, has_signed, is_current, is_generated};
@@ -98,13 +99,8 @@ impl Folder {
     /// Writes beside the file, then renames over it.
     fn write(&self, name: &str, text: &str, mode: u32) -> Result<(), Error> {
         let (path, beside) = (self.file(name), self.file(&format!(".{name}.new")));
-        let write = || {
-            let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&beside)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            fs::rename(&beside, &path)
-        };
-        write().map_err(|source| Error::File { path: path.clone(), source })
+        fairlead_files::replace(&path, &beside, text.as_bytes(), mode, Durability::Synced)
+            .map_err(|source| Error::File { path: path.clone(), source })
     }
 
     fn ca_files(&self) -> (&'static str, &'static str) {

@@ -8,12 +8,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use fairlead_errors::chain;
 use fairlead_store_cli::chaos::cache;
 use fairlead_store_cli::chaos::play::until_interrupted;
 
 use crate::Error;
 use crate::aim::AIMS;
-use crate::error::chain;
 use crate::report::{Report, text};
 use crate::run::{self, Options};
 use crate::target::Target;

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
+use fairlead_errors::chain;
 use tokio::time::timeout;
 
 use crate::Error;
-use crate::error::chain;
 use crate::report::{Machine, Measured, Outcome, Report, TargetNamed};
 use crate::sample::Sample;
 use crate::target::{Running, Target};

@@ -184,7 +184,11 @@ impl Manager {
             let failure = match ended {
                 Ok((_, Ok(()))) => continue,
                 Ok((name, Err(error))) => {
-                    tracing::error!(controller = name, error = rest::chain(&error), "a controller has failed");
+                    tracing::error!(
+                        controller = name,
+                        error = fairlead_errors::chain(&error),
+                        "a controller has failed"
+                    );
                     error
                 }
                 Err(_) => Error::Panicked("a controller"),

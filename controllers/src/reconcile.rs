@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::cache::Processor;
-use fairlead_client::rest::chain;
 use fairlead_client::workqueue::Queue;
+use fairlead_errors::chain;
 use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;

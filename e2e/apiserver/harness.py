@@ -21,7 +21,7 @@ from pathlib import Path
 FAIRLEAD = os.path.abspath(os.environ["FAIRLEAD_BIN"])
 UPSTREAM = os.environ.get("FAIRLEAD_APISERVER")
 CLIENT, PEER, PROXY, SECURE = os.environ["FAIRLEAD_PORTS"].split()
-ACCOUNT_KEY = Path(__file__).resolve().parents[3] / "lib/tls/testdata/rsa.key"
+ACCOUNT_KEY = Path(__file__).resolve().parents[2] / "lib/tls/testdata/rsa.key"
 ENVIRONMENT = {key: value for key, value in os.environ.items() if not key.startswith(("ETCD", "KUBECONFIG"))}
 PATIENCE = 90
 MEMORY_MAX = 1 << 30

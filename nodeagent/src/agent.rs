@@ -8,8 +8,9 @@ use std::time::{Duration, SystemTime};
 
 use fairlead_client::clock::Clock;
 use fairlead_client::events::{self, Recorder};
-use fairlead_client::rest::{self, Client, Options, chain};
+use fairlead_client::rest::{self, Client, Options};
 use fairlead_cri::Runtime;
+use fairlead_errors::chain;
 use fairlead_net::data_plane::{Access, Launch, Log};
 use fairlead_net::{Attachment, Network, PluginList};
 use fairlead_pods::{Dependencies, PodManager};

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use fairlead_client::rest::{self, Client, Options, chain};
+use fairlead_client::rest::{self, Client, Options};
+use fairlead_errors::chain;
 
 use crate::Config;
 use crate::certificate::client::Identity;

@@ -1,38 +1,24 @@
 //! Atomic file writes, and the lock on the root directory.
 
 use std::fs::{File, OpenOptions, TryLockError};
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+
+use fairlead_files::{Durability, PRIVATE};
 
 pub(crate) const LOCK: &str = "nodeagent.lock";
 
-fn temporary(path: &Path) -> io::Result<PathBuf> {
-    std::fs::create_dir_all(path.parent().unwrap_or(path))?;
-    let temporary = path.with_added_extension("new");
-    match std::fs::remove_file(&temporary) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(temporary),
-    }
-}
-
-fn replace(path: &Path, create: impl FnOnce(&Path) -> io::Result<()>) -> Result<(), String> {
-    let steps = || {
-        let temporary = temporary(path)?;
-        create(&temporary)?;
-        std::fs::rename(&temporary, path)?;
-        File::open(path.parent().unwrap_or(path))?.sync_all()
-    };
-    steps().map_err(|error| format!("cannot write {}: {error}", path.display()))
+/// Calls `rename_over` with a temporary name in the file's directory, which is created.
+fn replace(path: &Path, rename_over: impl FnOnce(&Path) -> io::Result<()>) -> Result<(), String> {
+    std::fs::create_dir_all(fairlead_files::parent(path))
+        .and_then(|()| rename_over(&path.with_added_extension("new")))
+        .map_err(|error| format!("cannot write {}: {error}", path.display()))
 }
 
 /// Replaces a file with one that only its owner can read. A reader sees the old content or the new.
 pub(crate) fn write_private(path: &Path, content: &[u8]) -> Result<(), String> {
-    replace(path, |temporary| {
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(temporary)?;
-        file.write_all(content)?;
-        file.sync_all()
-    })
+    replace(path, |staged| fairlead_files::replace(path, staged, content, PRIVATE, Durability::Synced))
 }
 
 /// Copies a file that is about to be replaced, and may have the only copy of a key, to `NAME.replaced-N`. A link needs no copy,
@@ -50,7 +36,13 @@ pub(crate) fn keep_copy(path: &Path) -> Result<(), String> {
 
 /// Replaces `path` with a symbolic link.
 pub(crate) fn link(path: &Path, target: &Path) -> Result<(), String> {
-    replace(path, |temporary| std::os::unix::fs::symlink(target, temporary))
+    replace(path, |staged| {
+        // If a leftover cannot be removed, the next step fails.
+        drop(std::fs::remove_file(staged));
+        std::os::unix::fs::symlink(target, staged)?;
+        std::fs::rename(staged, path)?;
+        File::open(fairlead_files::parent(path))?.sync_all()
+    })
 }
 
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, String> {

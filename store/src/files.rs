@@ -1,17 +1,14 @@
 //! Small operations on files, and their errors, for every layer.
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io;
 use std::path::Path;
+
+use fairlead_errors::chain;
+use fairlead_files::{DEFAULT_MODE, Durability};
 
 /// Replaces a small file atomically and durably.
 pub(crate) fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
-    let part = path.with_extension("part");
-    let mut file = File::create(&part)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    fs::rename(&part, path)?;
-    File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
+    fairlead_files::replace(path, &path.with_extension("part"), content, DEFAULT_MODE, Durability::Synced)
 }
 
 /// Unlike [`Path::exists`], false only if the name is known to be free: an error and a dangling link count as present.
@@ -20,14 +17,8 @@ pub(crate) fn is_present(path: &Path) -> bool {
     !path.symlink_metadata().is_err_and(|error| matches!(error.kind(), NotFound | NotADirectory))
 }
 
-/// The message of `error`, followed by those of its causes.
-pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
-    let messages = std::iter::successors(Some(error), |error| error.source()).map(ToString::to_string);
-    messages.collect::<Vec<_>>().join(": ")
-}
-
 pub(crate) fn failed(error: impl std::error::Error) -> io::Error {
-    match with_causes(&error) {
+    match chain(&error) {
         // So that a full scratch disk is not taken for damage.
         text if text.to_lowercase().contains("no space left") => io::Error::new(io::ErrorKind::StorageFull, text),
         text => io::Error::other(text),

@@ -32,6 +32,6 @@ trait During<T> {
 
 impl<T, E: std::error::Error + 'static> During<T> for Result<T, E> {
     fn during(self, operation: impl std::fmt::Display) -> Result<T, Error> {
-        self.map_err(|error| Error(format!("cannot {operation}: {}", fairlead_client::rest::chain(&error))))
+        self.map_err(|error| Error(format!("cannot {operation}: {}", fairlead_errors::chain(&error))))
     }
 }

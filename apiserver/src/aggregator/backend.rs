@@ -117,13 +117,8 @@ impl Backend {
         request.headers_mut().remove(HOST);
         fairlead_apiserver_base::pacing::release();
         identify(request.headers_mut(), user);
-        client.request(request).await.map_err(|error| Error::Away(root(&error)))
+        client.request(request).await.map_err(|error| Error::Away(fairlead_errors::root_cause(&error)))
     }
-}
-
-/// The last of a chain of causes, which says what has really happened.
-fn root(error: &(dyn std::error::Error + 'static)) -> String {
-    std::iter::successors(Some(error), |cause| cause.source()).last().map(ToString::to_string).unwrap_or_default()
 }
 
 /// Says who asks; what a client has said of that itself does not count.

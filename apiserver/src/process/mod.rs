@@ -268,7 +268,7 @@ impl Process {
         if let Some(file) = tracing
             && let Err(error) = observers.trace(&file, advertised, &mut tasks)
         {
-            tracing::error!(error = %fairlead_client::rest::chain(&error), "tracing is off");
+            tracing::error!(error = %fairlead_errors::chain(&error), "tracing is off");
         }
         Ok(Process {
             listener,

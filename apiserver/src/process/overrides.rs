@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use fairlead_api::schema::Registry;
 use fairlead_client::etcd::{Client, kv, pb};
-use fairlead_client::rest::chain;
+use fairlead_errors::chain;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 

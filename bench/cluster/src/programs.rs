@@ -123,8 +123,7 @@ fn substitute(path: PathBuf, role: &'static str) -> Program {
 }
 
 pub(crate) fn on_path(name: &str) -> Result<PathBuf> {
-    let directories = std::env::var_os("PATH").unwrap_or_default();
-    let found = std::env::split_paths(&directories).map(|directory| directory.join(name)).find(|path| path.is_file());
+    let found = fairlead_files::programs_on_path(name).into_iter().next();
     found.ok_or_else(|| Error::new(format!("{name} is not on PATH")))
 }
 

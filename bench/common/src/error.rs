@@ -25,7 +25,7 @@ pub trait During<T> {
 
 impl<T, E: std::error::Error> During<T> for std::result::Result<T, E> {
     fn during(self, operation: impl Display) -> Result<T> {
-        self.map_err(|error| Error::new(format!("cannot {operation}: {}", fairlead_client::rest::chain(&error))))
+        self.map_err(|error| Error::new(format!("cannot {operation}: {}", fairlead_errors::chain(&error))))
     }
 }
 

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::ValueEnum as _;
 use fairlead_bench_common::command::{self, FAILED, PRECONDITION, print, until_interrupted};
 use fairlead_bench_common::error::Result;
-use fairlead_client::rest::chain;
+use fairlead_errors::chain;
 
 use crate::bench::Bench;
 use crate::report::{Measured, Report};

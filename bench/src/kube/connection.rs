@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fairlead_errors::chain;
 use fairlead_http::{Body, Stream, client, tls};
 use http::header::{ACCEPT, CONTENT_TYPE, USER_AGENT};
 use http::{Method, Request, StatusCode};
@@ -25,7 +26,6 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status};
 
 use crate::Error;
-use crate::error::chain;
 
 /// The form that clients ask for unless they are told another one.
 pub(super) const JSON: &str = "application/json";

@@ -8,6 +8,8 @@ use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
+use fairlead_files::{DEFAULT_MODE, Durability};
+
 use super::{Error, Fault, Ground, figures};
 use crate::history::Figures;
 
@@ -67,7 +69,14 @@ impl ClockJump {
             let failed = |source| Error::Io { what: format!("set the clock file {}", file.display()), source };
             // libfaketime exits the member if it finds a new file still empty.
             let staged = file.with_extension("staged");
-            fs::write(&staged, format!("{seconds:+}")).and_then(|()| fs::rename(&staged, file)).map_err(failed)?;
+            fairlead_files::replace(
+                file,
+                &staged,
+                format!("{seconds:+}").as_bytes(),
+                DEFAULT_MODE,
+                Durability::Unsynced,
+            )
+            .map_err(failed)?;
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! `fairlead envtest`: a directory of links that controller-runtime's envtest takes as `KUBEBUILDER_ASSETS`.
 
-use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{env, fs};
@@ -54,8 +54,5 @@ fn populate(directory: &Path) -> Result<PathBuf> {
 }
 
 fn kubectl() -> Option<PathBuf> {
-    let is_program =
-        |path: &PathBuf| path.metadata().is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0);
-    let found = env::split_paths(&env::var_os("PATH")?).map(|directory| directory.join("kubectl")).find(is_program)?;
-    std::path::absolute(found).ok()
+    std::path::absolute(fairlead_files::programs_on_path("kubectl").first()?).ok()
 }

@@ -8,8 +8,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use fairlead_client::rest::{Client, ListOptions, Options, chain};
+use fairlead_client::rest::{Client, ListOptions, Options};
 use fairlead_client::typed::Api;
+use fairlead_errors::chain;
 use fairlead_net::Status;
 use fairlead_typed::core_v1::Node;
 use futures::StreamExt as _;

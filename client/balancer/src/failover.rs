@@ -11,7 +11,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use fairlead_client::rest::{self, Client, chain};
+use fairlead_client::rest::{self, Client};
+use fairlead_errors::chain;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep_until};
 

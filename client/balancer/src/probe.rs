@@ -3,8 +3,9 @@
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use fairlead_client::rest::{self, Client, chain};
+use fairlead_client::rest::{self, Client};
 use fairlead_client::typed::Api;
+use fairlead_errors::chain;
 use fairlead_typed::core_v1::Endpoints;
 
 /// A name that only the certificates of apiservers have. Checking for it lets any address of a server work.

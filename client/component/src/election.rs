@@ -101,7 +101,10 @@ impl Candidate<'_> {
             let elected = Instant::now();
             let (served, has_resigned) = serve_term(&mut term, &stop, patience, leading).await;
             if let Err(error) = term.release().await {
-                tracing::warn!(error = rest::chain(&error), "failed to release the leader lease; it will expire");
+                tracing::warn!(
+                    error = fairlead_errors::chain(&error),
+                    "failed to release the leader lease; it will expire"
+                );
             }
             served?;
             if elected.elapsed() > 2 * PATIENCE_MAX {
@@ -170,8 +173,8 @@ impl LeaderElection {
 
 /// Another one for each process: the host's name, and chance.
 fn identity() -> String {
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    format!("{}_{:032x}", host.trim(), rand::random::<u128>())
+    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    format!("{host}_{:032x}", rand::random::<u128>())
 }
 
 #[cfg(test)]

@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use fairlead_client::rest::{self, Client, chain};
+use fairlead_client::rest::{self, Client};
+use fairlead_errors::chain;
 use tokio::sync::mpsc::Sender;
 use tokio::time::{sleep, timeout};
 

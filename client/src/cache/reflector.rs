@@ -20,13 +20,14 @@ use std::time::Duration;
 use fairlead_api::object::Object;
 use fairlead_api::protobuf::ManagedFields;
 use fairlead_api::status::Reason;
+use fairlead_errors::chain;
 use tokio::time::Instant;
 
 use super::key::Key;
 use super::staleness::Staleness;
 use crate::chance::Backoff;
 use crate::planted::{self, Bug};
-use crate::rest::{Api, AsOf, Error, Event, Events, Gap, ListOptions, Reporter, Selection, Watch, WatchOptions, chain};
+use crate::rest::{Api, AsOf, Error, Event, Events, Gap, ListOptions, Reporter, Selection, Watch, WatchOptions};
 
 /// How long a state that is being streamed may pause before it is listed instead.
 const STREAMED_PAUSE_MAX: Duration = Duration::from_secs(30);

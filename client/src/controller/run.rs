@@ -5,6 +5,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_errors::chain;
 use fairlead_task::BoxFuture;
 use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::ResourceKind;
@@ -15,7 +16,7 @@ use super::{Context, Error};
 use crate::cache::{self, Processor};
 use crate::events::Recorder;
 use crate::planted::{self, Bug};
-use crate::rest::{Client, chain};
+use crate::rest::Client;
 use crate::typed::{Delta, Informer, Lister};
 use crate::workqueue::Queue;
 

@@ -13,11 +13,12 @@ use std::time::Duration;
 
 use fairlead_api::object::Object;
 use fairlead_api::time::Instant;
+use fairlead_errors::chain;
 use fairlead_typed::InstantExt as _;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::rest::{Api, Client, Error, Patch, Resource, chain};
+use crate::rest::{Api, Client, Error, Patch, Resource};
 use correlator::{Correlator, Write};
 
 const EVENTS: Resource = Resource::namespaced("", "v1", "events", "Event");

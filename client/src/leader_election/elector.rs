@@ -1,6 +1,7 @@
 //! Stands for election until it is won.
 
 use fairlead_api::object::Object;
+use fairlead_errors::chain;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -11,7 +12,7 @@ use super::term::Term;
 use super::watch::{Notice, watch};
 use crate::clock;
 use crate::planted::{self, Bug};
-use crate::rest::{Api, Client, Error, Resource, chain};
+use crate::rest::{Api, Client, Error, Resource};
 
 const LEASES: Resource = Resource::namespaced("coordination.k8s.io", "v1", "leases", "Lease");
 

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fairlead_api::object::Object;
+use fairlead_errors::chain;
 use futures::future::BoxFuture;
 use http::HeaderValue;
 use tokio::sync::watch::{Receiver, Sender};
@@ -18,7 +19,7 @@ use super::rules::Leader;
 use super::stuck::{self, Renewals};
 use super::watch::{Notice, watch};
 use crate::clock;
-use crate::rest::{Activity, Api, Error, Permit, chain};
+use crate::rest::{Activity, Api, Error, Permit};
 
 /// The right to act, as long as it lasts; for [`crate::rest::Client::permitted`]. Cheap to clone.
 #[derive(Clone, Debug)]

@@ -3,12 +3,13 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use fairlead_errors::chain;
 use tokio::time::{Instant, sleep};
 
 use super::Election;
 use super::record::Record;
 use super::takeover::TERM_PARAMETER;
-use crate::rest::{Api, Error, Event, FENCED_MEDIA_TYPE, Selection, WatchOptions, chain};
+use crate::rest::{Api, Error, Event, FENCED_MEDIA_TYPE, Selection, WatchOptions};
 
 /// A watch that lasted this long is reopened at once.
 const STABLE_AFTER: Duration = Duration::from_secs(1);

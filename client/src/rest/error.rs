@@ -138,17 +138,3 @@ impl Error {
         details.is_some_and(|details| details.causes.iter().any(|cause| cause.reason == reason))
     }
 }
-
-/// An error with its causes, in one line.
-pub fn chain(error: &dyn std::error::Error) -> String {
-    let mut line = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        let cause_line = cause.to_string();
-        if !line.ends_with(&cause_line) {
-            line = format!("{line}: {cause_line}");
-        }
-        source = cause.source();
-    }
-    line
-}

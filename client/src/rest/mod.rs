@@ -57,7 +57,7 @@ pub use api::{Api, List};
 pub use client::{Client, Observer, Options};
 pub use config::{Config, ConfigError, Context, Impersonation, Kubeconfig, Login, Plugin, Source, TokenSource, Tokens};
 pub use connect::Pipe;
-pub use error::{BoxError, Error, chain};
+pub use error::{BoxError, Error};
 pub use options::{AsOf, DeleteOptions, ListOptions, Patch, Propagation, Selection, WatchOptions};
 pub use permit::{FENCE_HEADER, FENCE_HOLDER_HEADER, FENCED_MEDIA_TYPE, Permit};
 pub use raw::Chunks;

@@ -137,7 +137,8 @@ mod tests {
     use hyper::body::Incoming;
 
     use super::*;
-    use crate::rest::{Client, Config, Login, Options, TokenSource, Tokens, chain};
+    use crate::rest::{Client, Config, Login, Options, TokenSource, Tokens};
+    use fairlead_errors::chain;
 
     struct Token(Mutex<&'static str>);
 

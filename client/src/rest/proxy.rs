@@ -6,6 +6,7 @@
 use std::io;
 use std::net::IpAddr;
 
+use fairlead_errors::chain;
 use fairlead_http::{Body, Stream};
 use http::header::{HOST, PROXY_AUTHORIZATION};
 use http::{Request, Uri};
@@ -16,7 +17,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::connect::{self, Network, host_and_port};
-use super::error::{BoxError, chain};
+use super::error::BoxError;
 
 /// How a server is reached. It has no `Debug`, because a URL may hold a password.
 #[derive(Clone, Default, PartialEq, Eq)]

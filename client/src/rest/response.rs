@@ -68,7 +68,8 @@ mod tests {
     use hyper::body::Frame;
 
     use super::*;
-    use crate::rest::{Client, Options, Resource, chain};
+    use crate::rest::{Client, Options, Resource};
+    use fairlead_errors::chain;
 
     /// A body of unknown length. Its chunks share one MiB of memory.
     fn mebibytes(count: usize) -> impl Body<Data = Bytes, Error = Infallible> {

@@ -16,6 +16,7 @@ use fairlead_api::object::{Object, Value};
 use fairlead_api::resource_version::{Asked, ResourceVersion};
 use fairlead_api::schema::Schema;
 use fairlead_api::status::Status;
+use fairlead_errors::chain;
 use fairlead_stall::Stall;
 use http::Method;
 use http_body_util::BodyExt as _;
@@ -24,7 +25,7 @@ use tokio::time::Instant;
 
 use super::Reporter;
 use super::api::Api;
-use super::error::{BoxError, Error, chain};
+use super::error::{BoxError, Error};
 use super::lanes::Place;
 use super::options::{Selection, WatchOptions};
 use super::protobuf::{Protobuf, take_frame};

@@ -322,7 +322,7 @@ pub(crate) fn warnings(options: &ServerOptions) -> Result<Vec<&'static str>> {
         ),
         (
             is_on && options.common.token_text()?.is_some_and(|text| text.trim().len() < ADVISED_TOKEN_LENGTH),
-            "the configured token is short, and a reader of the archive who guesses it has all keys; see docs/cluster-archive.md#what-to-keep",
+            "the configured token is short, and a reader of the archive who guesses it has all keys; see docs/cluster/archive.md#what-to-keep",
         ),
     ];
     Ok(all.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect())

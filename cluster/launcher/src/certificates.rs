@@ -258,7 +258,7 @@ pub(crate) fn check_hosts(secrets: &Secrets, hosts: &[String]) -> Result<()> {
     let issued = secrets.authority(Ca::Kubernetes)?.issue(&subject, std::time::Duration::from_secs(3600));
     issued
         .map(drop)
-        .map_err(|error| crate::Error::permanent(format_args!("--tls-san: {}", fairlead_client::rest::chain(&error))))
+        .map_err(|error| crate::Error::permanent(format_args!("--tls-san: {}", fairlead_errors::chain(&error))))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::fmt::Display;
 use std::time::Duration;
 
-use fairlead_client::rest::chain;
+use fairlead_errors::chain;
 use tokio::time::{Instant, sleep};
 
 const PAUSE_MIN: Duration = Duration::from_millis(100);

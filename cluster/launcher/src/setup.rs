@@ -125,7 +125,7 @@ pub(crate) fn check_address(address: IpAddr) -> Result<()> {
     if host::lacks(address) {
         return Err(Error::permanent(format_args!(
             "this machine lacks the server's address {address}; give it that address, or start the server with --node-ip and the \
-             new one, see docs/cluster.md#change-an-address"
+             new one, see docs/cluster/setup.md#change-an-address"
         )));
     }
     Ok(())

@@ -252,7 +252,8 @@ impl DataDir {
     }
 
     fn damaged(&self, name: &str, cause: &dyn std::fmt::Display) -> Error {
-        let other = if name == CLUSTER { "copy it from another server" } else { "see docs/cluster.md#damaged-files" };
+        let other =
+            if name == CLUSTER { "copy it from another server" } else { "see docs/cluster/setup.md#damaged-files" };
         self.error(format_args!("has a damaged {name}: {cause}; put the original back, or {other}"))
     }
 

@@ -163,7 +163,7 @@ impl Services {
     }
 
     fn report(&self, service: &Service, reason: &'static str, operation: &str, error: provider::Error) -> Error {
-        let message = format!("cannot {operation} the load balancer: {}", fairlead_client::rest::chain(&error));
+        let message = format!("cannot {operation} the load balancer: {}", fairlead_errors::chain(&error));
         self.recorder.record(&**service, Severity::Warning, reason, message);
         error.into()
     }

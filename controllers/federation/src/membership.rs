@@ -244,7 +244,10 @@ pub async fn join(member: &Client, token: &Token) -> Result<(), Error> {
     }
     let (hub, credentials) = match redeem(token, &cluster_id(member).await?).await {
         Err(error) if old.is_some() => {
-            tracing::info!(reason = rest::chain(&error), "using the stored credentials instead of the token");
+            tracing::info!(
+                reason = fairlead_errors::chain(&error),
+                "using the stored credentials instead of the token"
+            );
             return Ok(());
         }
         redeemed => redeemed?,
@@ -283,7 +286,7 @@ pub async fn leave(member: &Client, force: bool) -> Result<String, Error> {
     match notify.await {
         Err(error) if !(force || has_code(&error, 401) || has_code(&error, 403)) => {
             let advice = "use --force, and delete the ClusterProfile on the hub later";
-            return Err(Error::Invalid(format!("cannot notify the hub: {}; {advice}", rest::chain(&error))));
+            return Err(Error::Invalid(format!("cannot notify the hub: {}; {advice}", fairlead_errors::chain(&error))));
         }
         _ => {}
     }

@@ -11,8 +11,9 @@ use async_trait::async_trait;
 use fairlead_client::cause;
 use fairlead_client::chance::Backoff;
 use fairlead_client::planted::{self, Bug};
-use fairlead_client::rest::{self, Client, chain};
+use fairlead_client::rest::{self, Client};
 use fairlead_client::typed::Api;
+use fairlead_errors::chain;
 use fairlead_typed::core_v1::{Binding, ObjectReference, Pod};
 use tokio_util::sync::CancellationToken;
 

@@ -83,13 +83,13 @@ impl Announcer {
 }
 
 async fn send(events: Api<Event>, mut notes: mpsc::Receiver<Note>, clock: Clock) {
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let mut writes = JoinSet::new();
     while let Some(note) = notes.recv().await {
         if writes.len() == CONCURRENT_WRITES {
             writes.join_next().await;
         }
-        let (events, event) = (events.clone(), event(note, host.trim(), clock.now()));
+        let (events, event) = (events.clone(), event(note, host.as_str(), clock.now()));
         writes.spawn_boxed(async move {
             if let Err(error) = events.untyped().create_unread(&event).await {
                 fairlead_client::events::report_unsent(event.reason(), &error);

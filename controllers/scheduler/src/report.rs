@@ -6,8 +6,9 @@
 use std::sync::Arc;
 
 use fairlead_api::object::Value;
-use fairlead_client::rest::{self, Client, DeleteOptions, Patch, chain};
+use fairlead_client::rest::{self, Client, DeleteOptions, Patch};
 use fairlead_client::typed::Api;
+use fairlead_errors::chain;
 use fairlead_typed::core_v1::{Pod, PodCondition};
 use fairlead_typed::{Instant, Kind as _};
 use futures::{StreamExt as _, stream};

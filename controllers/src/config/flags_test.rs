@@ -85,7 +85,7 @@ fn every_working_flag_has_a_check() {
 async fn election_timings_that_cannot_work_are_rejected() {
     let build =
         |flags: &str| Manager::build(Checks::new().parse(&format!("--master=http://unused --secure-port=0 {flags}")).0);
-    let error = fairlead_client::rest::chain(&build("--leader-elect-lease-duration=5s").unwrap_err());
+    let error = fairlead_errors::chain(&build("--leader-elect-lease-duration=5s").unwrap_err());
     assert!(error.ends_with("10s must be less than --leader-elect-lease-duration, which is 5s"), "{error}");
     assert!(build("--leader-elect-retry-period=10s").is_err());
     assert!(build("--leader-elect-retry-period=10s --leader-elect=false").is_ok());

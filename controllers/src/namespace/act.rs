@@ -5,7 +5,8 @@ use std::time::Duration;
 use fairlead_api::object::Object;
 use fairlead_client::clock;
 use fairlead_client::rest::discovery::Offer;
-use fairlead_client::rest::{Api, Client, DeleteOptions, Error as RequestError, ListOptions, Propagation, chain};
+use fairlead_client::rest::{Api, Client, DeleteOptions, Error as RequestError, ListOptions, Propagation};
+use fairlead_errors::chain;
 use futures::StreamExt as _;
 use futures::stream;
 

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use fairlead_client::rest::chain;
 use fairlead_client::typed::Api;
+use fairlead_errors::chain;
 use fairlead_typed::core_v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use fairlead_typed::{Kind as _, Quantity};
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fairlead_api::selector::label_words::{key_problems, value_problems};
-use fairlead_client::rest::chain;
+use fairlead_errors::chain;
 use fairlead_http::Stream;
 use fairlead_http::client::Connector;
 use futures::TryFutureExt as _;

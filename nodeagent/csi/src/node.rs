@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fairlead_api::object::{Map, Value};
-use fairlead_client::rest::{self, Patch, chain};
+use fairlead_client::rest::{self, Patch};
 use fairlead_client::typed::Api;
+use fairlead_errors::chain;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::Node;
 use fairlead_typed::meta_v1::OwnerReference;

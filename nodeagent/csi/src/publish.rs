@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
-use fairlead_client::rest::chain;
 use fairlead_client::typed::Api;
+use fairlead_errors::chain;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Node, Pod, Secret};
 use fairlead_typed::storage_v1::{CSIDriver, VolumeAttachment};

@@ -7,9 +7,11 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+
+use fairlead_files::{DEFAULT_MODE, Durability};
 
 use crate::sha256;
 
@@ -102,12 +104,14 @@ pub(crate) fn write(directory: &Path, record: &Record) -> io::Result<()> {
     }
     create_directory(directory)?;
     File::create(marker)?;
-    let staged = directory.join(FILE).with_extension("new");
-    let mut file = File::create(&staged)?;
-    file.write_all(&serde_json::to_vec(record)?)?;
-    file.sync_all()?;
-    fs::rename(staged, directory.join(FILE))?;
-    File::open(directory)?.sync_all()
+    let path = directory.join(FILE);
+    fairlead_files::replace(
+        &path,
+        &path.with_extension("new"),
+        &serde_json::to_vec(record)?,
+        DEFAULT_MODE,
+        Durability::Synced,
+    )
 }
 
 pub(crate) fn create_directory(path: &Path) -> io::Result<()> {

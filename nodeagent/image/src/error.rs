@@ -9,6 +9,9 @@ pub enum Error {
     /// The registry has no such image.
     #[error("{0}")]
     NotFound(String),
+    /// The registry has responded with 400.
+    #[error("{0}")]
+    BadRequest(String),
     /// Anything else.
     #[error("{0}")]
     Failed(String),
@@ -20,6 +23,7 @@ impl Error {
     pub(crate) fn during(self, operation: impl Display) -> Self {
         match self {
             Self::NotFound(cause) => Self::NotFound(format!("{operation}: {cause}")),
+            Self::BadRequest(cause) => Self::BadRequest(format!("{operation}: {cause}")),
             Self::Failed(cause) => Self::Failed(format!("{operation}: {cause}")),
         }
     }

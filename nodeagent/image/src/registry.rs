@@ -67,8 +67,7 @@ impl Credentials {
 
 /// The HTTP client's own message leaves out the cause, such as a refused connection.
 pub(crate) fn request_error(error: reqwest::Error) -> Error {
-    let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
-    Error::Failed(causes.map(ToString::to_string).collect::<Vec<_>>().join(": ").chars().take(1024).collect())
+    Error::Failed(fairlead_errors::chain(&error).chars().take(1024).collect())
 }
 
 /// When to repeat a request, if its failure may pass.
@@ -138,7 +137,8 @@ async fn require_success(response: Response) -> Result<Response> {
     let body: Value = serde_json::from_slice(&body).unwrap_or_default();
     let message: String = body["errors"][0]["message"].as_str().unwrap_or_default().chars().take(1024).collect();
     let separator = if message.is_empty() { "" } else { ": " };
-    failed(format!("unexpected status {status}{separator}{message}"))
+    let text = format!("unexpected status {status}{separator}{message}");
+    Err(if status == StatusCode::BAD_REQUEST { Error::BadRequest(text) } else { Error::Failed(text) })
 }
 
 /// HTTP's quoted string, from after its opening quote: its value, and the text after it.
@@ -215,9 +215,7 @@ impl Repository {
         };
         match (repository.manifest(version).await, https_error) {
             // That is how a TLS port responds to plain HTTP.
-            (Err(error), Some(cause)) if error.to_string().contains("400 Bad Request") => {
-                failed(format!("over HTTPS: {cause}; over HTTP: {error}"))
-            }
+            (Err(Error::BadRequest(error)), Some(cause)) => failed(format!("over HTTPS: {cause}; over HTTP: {error}")),
             (Err(error), _) if repository.has_withheld.load(Ordering::Relaxed) => {
                 Err(error
                     .during("the credentials were not sent, because the registry's token service has an http:// URL"))

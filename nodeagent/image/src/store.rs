@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
+use fairlead_files::{Durability, PRIVATE};
+
 use crate::digest::{Digest, Hashing};
 use crate::error::{Context, Result};
 use crate::manifest::Image;
@@ -318,11 +320,14 @@ impl Store {
     /// Writes `images`, or the current ones.
     fn write_index(&self, _writer: &MutexGuard<'_, ()>, images: Option<&[Image]>) -> Result<()> {
         let write = || -> io::Result<()> {
-            let mut file = tempfile::NamedTempFile::new_in(self.temporary())?;
-            file.write_all(&images.map_or_else(|| serde_json::to_vec(&self.snapshot()), serde_json::to_vec)?)?;
-            file.as_file().sync_all()?;
-            file.persist(self.0.root.join(INDEX))?;
-            self.flush(".")
+            let content = images.map_or_else(|| serde_json::to_vec(&self.snapshot()), serde_json::to_vec)?;
+            fairlead_files::replace(
+                &self.0.root.join(INDEX),
+                &self.temporary().join(INDEX),
+                &content,
+                PRIVATE,
+                Durability::Synced,
+            )
         };
         write().context("failed to write the image index")
     }

@@ -4,6 +4,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use fairlead_files::{DEFAULT_MODE, Durability};
 use fairlead_log_format::document;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -26,10 +27,9 @@ pub(crate) fn create_parent(path: &Path) -> io::Result<()> {
 }
 
 pub(crate) fn save(path: &Path, value: &impl Serialize) -> io::Result<()> {
-    let staged = path.with_extension("new");
     create_parent(path)?;
-    fs::write(&staged, document::encode(&serde_json::to_vec(value)?))?;
-    fs::rename(staged, path)
+    let content = document::encode(&serde_json::to_vec(value)?);
+    fairlead_files::replace(path, &path.with_extension("new"), &content, DEFAULT_MODE, Durability::Unsynced)
 }
 
 /// Makes a new file in a new directory outlast a power failure.

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use fairlead_api::object::Map;
 use fairlead_client::controller::Context;
-use fairlead_client::rest::{Patch, chain};
+use fairlead_client::rest::Patch;
 use fairlead_client::typed::{Cached, resource};
 use fairlead_cni::Sandbox;
+use fairlead_errors::chain;
 use fairlead_nft::Protocol;
 use fairlead_nft::sockets::{self, Listener};
 use fairlead_services::{INGRESS_MARK, USED_PORTS};

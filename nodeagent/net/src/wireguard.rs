@@ -3,8 +3,9 @@
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fairlead_api::object::Map;
 use fairlead_client::controller::Context;
-use fairlead_client::rest::{Patch, chain};
+use fairlead_client::rest::Patch;
 use fairlead_client::typed::resource;
+use fairlead_errors::chain;
 use fairlead_overlay::wireguard::{Key, Peers};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::Node;

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use fairlead_client::rest::chain;
 use fairlead_client::tls::{Trust, client_config};
+use fairlead_errors::chain;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};

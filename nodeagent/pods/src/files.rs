@@ -9,6 +9,7 @@ use std::time::Duration;
 use fairlead_api::json::{self, Unknown};
 use fairlead_api::object::Value;
 use fairlead_api::time::Precision;
+use fairlead_files::{DEFAULT_MODE, Durability};
 use fairlead_typed::Struct as _;
 use fairlead_typed::core_v1::{Pod, PodStatus};
 use fairlead_volume::remove_tree;
@@ -187,8 +188,7 @@ pub(crate) fn save_status(pod_directory: &Path, status: &PodStatus) -> io::Resul
     json::encode_value(&mut bytes, &Value::Map(status.as_map().clone()));
     let staged = pod_directory.join("status.new");
     fs::DirBuilder::new().recursive(true).mode(0o750).create(pod_directory)?;
-    fs::write(&staged, bytes)?;
-    fs::rename(staged, pod_directory.join("status.json"))
+    fairlead_files::replace(&pod_directory.join("status.json"), &staged, &bytes, DEFAULT_MODE, Durability::Unsynced)
 }
 
 pub(crate) fn load_status(pod_directory: &Path) -> Option<PodStatus> {

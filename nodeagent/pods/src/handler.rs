@@ -1,6 +1,6 @@
 //! The network requests of probes and hooks: HTTP, HTTPS, TCP and gRPC, from the agent's own network namespace.
 
-use fairlead_client::rest::chain;
+use fairlead_errors::chain;
 use fairlead_http::{Body, Stream, client, tls};
 use fairlead_proto::health::health_check_response::ServingStatus;
 use fairlead_proto::health::{HealthCheckRequest, health_client::HealthClient};

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use fairlead_client::rest::{DeleteOptions, chain};
+use fairlead_client::rest::DeleteOptions;
 use fairlead_client::typed::{Api, Cached, Informer};
+use fairlead_errors::chain;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Node, Pod};
 use fairlead_typed::meta_v1::OwnerReference;

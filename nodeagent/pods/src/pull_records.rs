@@ -4,14 +4,15 @@
 //! before it starts: if it is cancelled or the agent dies, its image does not pass for a preloaded one.
 
 use std::collections::BTreeMap;
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::fs;
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine as _};
 use fairlead_cri::{Error, Runtime, v1};
+use fairlead_files::{Durability, PRIVATE};
 use fairlead_volume::blocking;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -102,13 +103,8 @@ pub(crate) struct PullRecords {
 }
 
 fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let (directory, staged) = (path.parent().unwrap_or(path), path.with_extension("new"));
-    fs::DirBuilder::new().recursive(true).mode(0o750).create(directory)?;
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&staged)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(staged, path)?;
-    fs::File::open(directory)?.sync_all()
+    fs::DirBuilder::new().recursive(true).mode(0o750).create(fairlead_files::parent(path))?;
+    fairlead_files::replace(path, &path.with_extension("new"), bytes, PRIVATE, Durability::Synced)
 }
 
 impl PullRecords {

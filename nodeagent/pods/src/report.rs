@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use fairlead_api::object::{Map, Value};
 use fairlead_client::cause::Triggers;
-use fairlead_client::rest::{self, DeleteOptions, Patch, chain};
+use fairlead_client::rest::{self, DeleteOptions, Patch};
 use fairlead_client::typed::{Api, Cached};
+use fairlead_errors::chain;
 use fairlead_typed::core_v1::{Pod, PodStatus};
 use fairlead_typed::meta_v1::ObjectMeta;
 use fairlead_typed::{Kind as _, Struct as _};

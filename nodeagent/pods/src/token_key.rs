@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use fairlead_client::rest::chain;
 use fairlead_client::token_refresh::{CONFIRMED, REQUESTED, annotate};
 use fairlead_client::typed::Api;
+use fairlead_errors::chain;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::Node;
 

@@ -2,10 +2,12 @@
 //!
 //! It only orders the free addresses. So pods start even if it is damaged or cannot be written.
 
-use std::fs::{self, File};
-use std::io::{self, Read as _, Write as _};
+use std::fs::File;
+use std::io::{self, Read as _};
 use std::net::IpAddr;
 use std::path::Path;
+
+use fairlead_files::{DEFAULT_MODE, Durability};
 
 use crate::node::Node;
 use crate::support::{Context as _, blocking, lock};
@@ -25,12 +27,7 @@ pub(crate) fn read(state_dir: &Path) -> Vec<IpAddr> {
 
 fn write(state_dir: &Path, history: &[IpAddr]) -> io::Result<()> {
     let (path, text) = (state_dir.join(FILE), String::from_iter(history.iter().map(|it| format!("{it}\n"))));
-    let temporary = path.with_extension("tmp");
-    let mut file = File::create(&temporary)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_data()?;
-    fs::rename(temporary, path)?;
-    File::open(state_dir)?.sync_all()
+    fairlead_files::replace(&path, &path.with_extension("tmp"), text.as_bytes(), DEFAULT_MODE, Durability::Synced)
 }
 
 impl Node {

@@ -8,6 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
 use fairlead_cri::{Error, v1};
+use fairlead_files::{DEFAULT_MODE, Durability};
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;
 
@@ -53,9 +54,7 @@ pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T>
 
 /// Replaces a file atomically. It is not flushed: what it describes does not outlive the machine's power either.
 pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> Result<()> {
-    let temporary = path.with_extension("tmp");
-    fs::write(&temporary, bytes)
-        .and_then(|()| fs::rename(&temporary, path))
+    fairlead_files::replace(path, &path.with_extension("tmp"), bytes, DEFAULT_MODE, Durability::Unsynced)
         .context(format!("failed to write {}", path.display()))
 }
 

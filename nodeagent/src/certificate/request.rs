@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use fairlead_client::cache::InformerOptions;
 use fairlead_client::clock::Clock;
-use fairlead_client::rest::{Client, Selection, chain};
+use fairlead_client::rest::{Client, Selection};
 use fairlead_client::typed::{Api, Delta, Informer};
+use fairlead_errors::chain;
 use fairlead_typed::certificates_v1::{CertificateSigningRequest, CertificateSigningRequestSpec};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, PublicKeyData as _};
 use sha2::{Digest as _, Sha256};

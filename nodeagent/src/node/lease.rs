@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use fairlead_client::chance::Backoff;
 use fairlead_client::clock::Clock;
-use fairlead_client::rest::{Client, Error, chain};
+use fairlead_client::rest::{Client, Error};
 use fairlead_client::typed::Api;
+use fairlead_errors::chain;
 use fairlead_typed::coordination_v1::Lease;
 use fairlead_typed::core_v1::Node;
 use fairlead_typed::meta_v1::OwnerReference;

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use fairlead_client::chance::Backoff;
 use fairlead_client::clock::Clock;
-use fairlead_client::rest::{self, Client, chain};
+use fairlead_client::rest::{self, Client};
 use fairlead_client::typed::{Api, Delta};
 use fairlead_cri::Runtime;
+use fairlead_errors::chain;
 use fairlead_pods::PodManager;
 use fairlead_typed::core_v1::{Node, NodeStatus};
 use tokio::sync::watch;

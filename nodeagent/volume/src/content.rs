@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fairlead_client::rest::chain;
 use fairlead_client::typed::Api;
+use fairlead_errors::chain;
 use fairlead_typed::authentication_v1::{BoundObjectReference, TokenRequest};
 use fairlead_typed::core_v1::{
     ConfigMap, DownwardAPIVolumeFile, KeyToPath, Node, Pod, ProjectedVolumeSource, Secret, ServiceAccount,

@@ -5,8 +5,9 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, FileTypeExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
-use fairlead_client::rest::{Client, chain};
+use fairlead_client::rest::Client;
 use fairlead_client::typed::Api;
+use fairlead_errors::chain;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 

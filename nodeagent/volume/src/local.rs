@@ -17,8 +17,9 @@ use std::time::Duration;
 
 use fairlead_api::object::{Map, Value};
 use fairlead_client::events::{Recorder, Severity};
-use fairlead_client::rest::{Client, Patch, chain};
+use fairlead_client::rest::{Client, Patch};
 use fairlead_client::typed::Api;
+use fairlead_errors::chain;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Node, PersistentVolume};
 use tokio::sync::watch;

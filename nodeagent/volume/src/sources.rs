@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use fairlead_api::object::Object;
 use fairlead_api::status::Reason;
-use fairlead_client::rest::{self, Client, Event, ListOptions, Selection, Watch, chain};
+use fairlead_client::rest::{self, Client, Event, ListOptions, Selection, Watch};
 use fairlead_client::typed::{Api, Cached};
+use fairlead_errors::chain;
 use fairlead_typed::ResourceKind;
 use tokio::sync::{Notify, watch};
 use tokio_util::task::AbortOnDropHandle;

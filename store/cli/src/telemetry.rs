@@ -234,21 +234,9 @@ fn caller(metadata: &tracing::Metadata<'_>) -> String {
     format!("{}:{}", &path[cut..], metadata.line().unwrap_or(0))
 }
 
-/// `2006-01-02T15:04:05.999999Z`, in UTC (days to date: Howard Hinnant, `civil_from_days`).
+/// `2006-01-02T15:04:05.999999Z`, in UTC.
 fn timestamp(now: SystemTime) -> String {
-    let since = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let (days, second) = (since.as_secs() / 86_400, since.as_secs() % 86_400);
-    let shifted = days + 719_468; // days since 0000-03-01
-    let era = shifted / 146_097;
-    let day_of_era = shifted % 146_097;
-    let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    let year = year_of_era + era * 400 + u64::from(month <= 2);
-    let (hour, minute, second) = (second / 3_600, second / 60 % 60, second % 60);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:06}Z", since.subsec_micros())
+    format!("{:.6}", jiff::Timestamp::try_from(now).unwrap_or_default())
 }
 
 /// An event's message, and its other fields as JSON members with commas between.
@@ -296,13 +284,7 @@ impl Visit for Fields {
     }
 
     fn record_error(&mut self, field: &Field, value: &(dyn std::error::Error + 'static)) {
-        let mut text = value.to_string();
-        let mut source = value.source();
-        while let Some(cause) = source {
-            write!(text, ": {cause}").expect("writing to a string cannot fail");
-            source = cause.source();
-        }
-        self.record(field.name(), &text);
+        self.record(field.name(), &fairlead_errors::chain(value));
     }
 }
 

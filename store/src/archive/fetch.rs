@@ -6,12 +6,13 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use fairlead_destination::Destination;
+use fairlead_errors::chain;
 use tempfile::{NamedTempFile, TempPath};
 
 use super::catalog::Part;
 use super::envelope::{Keys, unpack_backup};
 use super::segment::{Segment, SegmentFile, damaged};
-use crate::migration::{Progress, with_causes};
+use crate::migration::Progress;
 use crate::recovery::failed;
 use crate::{backup, disk, snapshot_file};
 
@@ -38,7 +39,7 @@ impl Fetcher {
             Err(snapshot_file::Error::File { source, .. }) if source.raw_os_error().is_some() => {
                 return Err(failed(source));
             }
-            Err(error) => return Err(damaged(&name, &with_causes(&error).replace(&*path.to_string_lossy(), "it"))),
+            Err(error) => return Err(damaged(&name, &chain(&error).replace(&*path.to_string_lossy(), "it"))),
         };
         if (header.applied.map(|it| it.index + 1), header.revision) != (Some(part.end), part.revision) {
             return Err(damaged(&name, "it is not the backup that its name describes"));

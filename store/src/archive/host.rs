@@ -99,7 +99,7 @@ pub(super) fn owner(member: &str, data_dir: &std::path::Path) -> Owner {
     let place = read(BOOT_ID).zip(lock);
     Owner {
         member: member.to_owned(),
-        host: read("/proc/sys/kernel/hostname").unwrap_or_default(),
+        host: rustix::system::uname().nodename().to_string_lossy().into_owned(),
         term: 0,
         process: simulated::number() as u32,
         place: place.map(|(boot, lock)| format!("{boot}/{:x}/{:x}", lock.dev(), lock.ino())),

@@ -9,8 +9,9 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use fairlead_errors::chain;
+
 use super::{Ledger, Written, verify};
-use crate::migration::with_causes;
 
 #[derive(Clone)]
 pub(crate) struct Directory {
@@ -135,7 +136,7 @@ impl Directory {
         file.sync_all()?;
         // So that the verification reads the device and not the page cache. It is only advice.
         rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed).ok();
-        let summary = verify(&self.partial()).map_err(|error| io::Error::other(with_causes(&error)))?;
+        let summary = verify(&self.partial()).map_err(|error| io::Error::other(chain(&error)))?;
         let revision = summary.header.revision;
         let path_at = |time| self.path.join(format!("{}{time}-rev{revision}.db", self.prefix()));
         while path_at(time).try_exists()? {
@@ -201,7 +202,7 @@ impl Directory {
     /// Whether the file still has the contents that were written under its name.
     fn is_intact(&self, backup: &Backup) -> bool {
         let warn = |error: &crate::snapshot_file::Error| {
-            tracing::warn!(target: "backup", error = with_causes(error), "a backup is damaged; it is neither counted nor deleted");
+            tracing::warn!(target: "backup", error = chain(error), "a backup is damaged; it is neither counted nor deleted");
         };
         let verified = verify(&backup.path).inspect_err(warn);
         verified.is_ok_and(|summary| self.ledger().backups.get(&backup.name()) == Some(&Written::of(&summary)))

@@ -11,10 +11,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fairlead_errors::chain;
 use fairlead_etcdfile::wal::{self, Wal};
 use rustix::fs::{FlockOperation, fcntl_lock};
 use tokio::sync::oneshot;
 
+use super::Error;
 use super::ahead::{Ahead, adopt};
 use super::buckets::ours;
 use super::entries::Converter;
@@ -24,7 +26,6 @@ use super::load::{Checkpoints, add_alarms, load};
 use super::offline::lock;
 use super::roster::Roster;
 use super::source::{Source, about};
-use super::{Error, with_causes};
 use crate::config::Config;
 use crate::data_dir::{Identity, identity, is_ours, is_present};
 use crate::engine::{Batch, Engine, Family};
@@ -124,7 +125,7 @@ fn report(step: &str, percent: u64) {
 }
 
 pub(super) fn failed(error: impl std::error::Error) -> Error {
-    Error::Invalid(with_causes(&error))
+    Error::Invalid(chain(&error))
 }
 
 /// A state without its members, and the log that goes on from it.

@@ -10,12 +10,13 @@ use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fairlead_errors::chain;
 use fairlead_proto::served::etcdserverpb as pb;
 use pb::alarm_request::AlarmAction;
 use pb::request_op::Request;
 use serde::{Deserialize, Serialize};
 
-use super::{Error, with_causes};
+use super::Error;
 use crate::alarm::Alarms;
 use crate::apply::Command;
 use crate::auth::{Access, Undecidable};
@@ -53,7 +54,7 @@ struct Base {
 impl Doubts {
     /// Continues from `engine`, which must have the effects of all entries so far, and not change until the next call.
     pub(super) fn rebase(&mut self, engine: &Arc<dyn Engine>) -> Result<(), Error> {
-        self.alarms.reload(&*engine.snapshot()).map_err(|error| Error::Invalid(with_causes(&error)))?;
+        self.alarms.reload(&*engine.snapshot()).map_err(|error| Error::Invalid(chain(&error)))?;
         self.note_alarms();
         let state = engine.get(Family::Meta, schema::META_MVCC)?.and_then(mvcc::State::decode);
         let readable = state.map_or(1..=1, |it| it.compaction.revision.max(1)..=it.revision);

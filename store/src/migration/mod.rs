@@ -50,7 +50,6 @@ pub use progress::Progress;
 pub use replica::{KeyVersion, RaftSnapshot, Replica, ReplicaError};
 pub(crate) use timeline::{Origin, is_timeline, timeline_in, timeline_of_record};
 
-pub(crate) use crate::files::with_causes;
 use crate::{engine, mvcc};
 
 /// Why one of etcd's files cannot be used. The caller adds the file's name.

@@ -6,10 +6,11 @@ use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 use std::sync::Arc;
 
+use fairlead_errors::chain;
 use fairlead_etcdfile::bolt::{Database, Writer};
 
 use super::progress::Meter;
-use super::{Digest, Progress, with_causes};
+use super::{Digest, Progress};
 use crate::engine::Engine;
 use crate::engine::open::rocks_engine;
 use crate::integrity::{self, Part};
@@ -61,7 +62,7 @@ fn is_ours(data_dir: &Path) -> bool {
 }
 
 fn failed(error: impl std::error::Error) -> io::Error {
-    io::Error::other(with_causes(&error))
+    io::Error::other(chain(&error))
 }
 
 /// Opens `path` and takes the lock that a running member holds on it.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use fairlead_errors::chain;
 use fairlead_etcdfile::raftpb::Entry;
 use fairlead_etcdfile::wal::Position;
 use fairlead_proto::served::{authpb, etcdserverpb as pb};
@@ -22,7 +23,7 @@ use super::buckets::ours;
 use super::entries::Converter;
 use super::load::{Checkpoints, add_alarms, load};
 use super::roster::Roster;
-use super::{Digest, Error, Progress, inspect, with_causes};
+use super::{Digest, Error, Progress, inspect};
 use crate::alarm::Alarms;
 use crate::apply::{Applier, offline_applier};
 use crate::data_dir::is_present;
@@ -65,7 +66,7 @@ pub enum ReplicaError {
 }
 
 fn storage(error: impl std::error::Error) -> ReplicaError {
-    ReplicaError::Storage(with_causes(&error))
+    ReplicaError::Storage(chain(&error))
 }
 
 fn read_failed(error: mvcc::Error) -> ReplicaError {

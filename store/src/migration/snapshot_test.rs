@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fairlead_errors::chain;
 use fairlead_etcdfile::bolt::{Database, Writer};
 use fairlead_proto::served::{authpb, etcdserverpb as pb};
 use prost::Message;
@@ -84,7 +85,7 @@ impl Case {
         let config = Config { data_dir: data_dir.clone(), ..Config::default() };
         let restored = restore::restore_with(&self.path, &config, Arc::new(move |_| Ok(opened.clone())), options);
         assert_eq!(fs::remove_dir_all(data_dir).is_ok(), restored.is_ok(), "only a success leaves a directory");
-        restored.map(|_| state).map_err(|error| with_causes(&error))
+        restored.map(|_| state).map_err(|error| chain(&error))
     }
 }
 
@@ -134,7 +135,7 @@ fn damaged_files_are_rejected_with_the_reason() {
         (b"text".repeat(5000), "is not a Fairlead snapshot"),
     ] {
         fs::write(&case.path, damaged).unwrap();
-        for error in [case.restore(0, false).err().unwrap(), with_causes(&backup::verify(&case.path).unwrap_err())] {
+        for error in [case.restore(0, false).err().unwrap(), chain(&backup::verify(&case.path).unwrap_err())] {
             assert!(error.contains(expected) && error.contains("backup.db"), "{error}");
         }
     }

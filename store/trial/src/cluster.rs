@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use fairlead_errors::chain;
 use fairlead_etcd_client::{Client, pb};
 use serde::{Deserialize, Serialize};
 
 use crate::Settings;
 use crate::directory::Record;
-use crate::shared::with_causes;
 
 /// The members of a cluster. etcd recommends at most 7.
 pub(crate) const MEMBERS_MAX: usize = 32;
@@ -54,7 +54,7 @@ pub(crate) struct Member {
 
 impl Member {
     pub(crate) fn failed(&self, operation: &str, error: &fairlead_etcd_client::Error) -> String {
-        format!("{operation} on member {} failed: {}", self.label, with_causes(error))
+        format!("{operation} on member {} failed: {}", self.label, chain(error))
     }
 
     /// Fails if another member has responded, as happens behind a load balancer.
@@ -115,7 +115,7 @@ impl<'a> Etcd<'a> {
     /// The cluster's ID and members as the member at `url` has applied them, and its client.
     pub(crate) async fn list_at(&self, url: &str) -> Result<(u64, Vec<pb::Member>, Client), String> {
         let client = self.client(url)?;
-        let list = client.member_list(false).await.map_err(|error| with_causes(&error))?;
+        let list = client.member_list(false).await.map_err(|error| chain(&error))?;
         if list.members.len() > MEMBERS_MAX {
             return Err(format!("{url} lists more than {MEMBERS_MAX} members"));
         }
@@ -158,7 +158,7 @@ impl<'a> Etcd<'a> {
                 // A Range renews a token that a restart has lost. HashKV of etcd 3.4 reports that in a form that does not.
                 count(&client, pb::RangeRequest { serializable: true, ..fairlead_etcd_client::kv::key("health") })
                     .await?;
-                Ok::<_, String>((client.status().await.map_err(|error| with_causes(&error))?, client))
+                Ok::<_, String>((client.status().await.map_err(|error| chain(&error))?, client))
             };
             match responded.await {
                 Ok((status, client)) if status.header.is_some_and(|header| header.member_id == member.id) => {
@@ -175,5 +175,5 @@ impl<'a> Etcd<'a> {
 /// The number of keys in a range, by a linearizable read.
 pub(crate) async fn count(client: &Client, range: pb::RangeRequest) -> Result<i64, String> {
     let counted = client.range(pb::RangeRequest { count_only: true, ..range }).await;
-    counted.map(|response| response.count).map_err(|error| with_causes(&error))
+    counted.map(|response| response.count).map_err(|error| chain(&error))
 }

@@ -9,6 +9,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use fairlead_files::{DEFAULT_MODE, Durability};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Version;
@@ -89,11 +90,14 @@ impl Directory {
     }
 
     pub(crate) fn save(&self, record: &Record) -> io::Result<()> {
-        let mut file = File::create(self.path.join(NEW_RECORD))?;
-        file.write_all(&serde_json::to_vec(record)?)?;
-        file.sync_all()?;
-        fs::rename(self.path.join(NEW_RECORD), self.path.join(RECORD))?;
-        self.handle.sync_all()
+        let content = serde_json::to_vec(record)?;
+        fairlead_files::replace(
+            &self.path.join(RECORD),
+            &self.path.join(NEW_RECORD),
+            &content,
+            DEFAULT_MODE,
+            Durability::Synced,
+        )
     }
 
     /// Creates the layout of a new trial. The directory must have no record.

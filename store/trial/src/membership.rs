@@ -5,13 +5,14 @@
 
 use std::time::Duration;
 
+use fairlead_errors::chain;
 use fairlead_etcd_client::pb;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster::Etcd;
 use crate::directory::Record;
 use crate::peer::client::Dialer;
-use crate::shared::{Shared, with_causes};
+use crate::shared::Shared;
 use crate::{Console, Error, Settings};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -59,7 +60,7 @@ pub(crate) async fn join(etcd: &Etcd<'_>, record: &Record) -> Result<u64, Error>
                         Ok(_) => return Err(Error::Unknown("etcd's response to MemberAdd has no member".to_owned())),
                         Err(error) => {
                             is_unknown |= error.is_outcome_unknown();
-                            with_causes(&error)
+                            chain(&error)
                         }
                     }
                 }
@@ -82,7 +83,7 @@ pub(crate) async fn remove(etcd: &Etcd<'_>, cluster: u64, id: u64) -> Result<(),
     for url in etcd.urls() {
         match etcd.list_at(&url).await {
             Ok((found, _, client)) if found == cluster => match client.member_remove(id).await {
-                Err(error) if error.message() != "etcdserver: member not found" => last = with_causes(&error),
+                Err(error) if error.message() != "etcdserver: member not found" => last = chain(&error),
                 _ => return Ok(()),
             },
             Ok((found, ..)) => last = format!("{url} belongs to cluster {found:x}, not to {cluster:x}"),

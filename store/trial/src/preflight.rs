@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use fairlead_errors::chain;
 use fairlead_etcd_client::pb::alarm_request::AlarmAction;
 use fairlead_etcd_client::{kv, pb};
 use fairlead_store::config::Url;
@@ -11,7 +12,7 @@ use crate::cluster::{Etcd, Member, Version, count};
 use crate::directory::{Directory, Record};
 use crate::peer::client::Dialer;
 use crate::report::size;
-use crate::shared::{FREE_BYTES_MIN, with_causes};
+use crate::shared::FREE_BYTES_MIN;
 
 /// With fewer, the cluster would have no quorum without the trial once that is promoted.
 const VOTERS_MIN: usize = 3;
@@ -171,7 +172,7 @@ async fn check_peers(settings: &Settings, dialer: &Dialer, cluster: u64, listed:
             }
         }
         let failed = |cause| format!("member {:?} does not respond as an etcd peer: {cause}; {advice}", member.name);
-        let probed = reached.map_err(|error| failed(with_causes(&*error)))?;
+        let probed = reached.map_err(|error| failed(chain(&*error)))?;
         // A gRPC server responds to every path with status 200.
         if !serde_json::from_slice::<serde_json::Value>(&probed).is_ok_and(|it| it["OK"] == true) {
             let name = &member.name;
@@ -180,7 +181,7 @@ async fn check_peers(settings: &Settings, dialer: &Dialer, cluster: u64, listed:
     }
     for url in &settings.advertise_peer_urls {
         let failed = |cause| format!("the trial cannot reach itself at {url}: {cause}; {advice}");
-        dialer.get(&url.to_string(), "/raft/probing").await.map_err(|error| failed(with_causes(&*error)))?;
+        dialer.get(&url.to_string(), "/raft/probing").await.map_err(|error| failed(chain(&*error)))?;
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_errors::chain;
 use fairlead_store::config::Url;
 use fairlead_store::net::{Connector, Listener, tls};
 use futures::FutureExt as _;
@@ -22,7 +23,7 @@ use crate::follower::{self, Follower, Inbox};
 use crate::observe::Observer;
 use crate::peer::client::Dialer;
 use crate::peer::server::{self, Routes, Slot};
-use crate::shared::{FREE_BYTES_MIN, Shared, blocking, with_causes};
+use crate::shared::{FREE_BYTES_MIN, Shared, blocking};
 use crate::{Console, Error, Report, Settings, membership, preflight};
 
 /// How long the process may be paused outside a transfer.
@@ -63,7 +64,7 @@ pub fn run<'a>(settings: &'a Settings, console: &'a dyn Console) -> BoxFuture<'a
         // The member of an unfinished trial may exist.
         let failed = if recorded.is_some() { Error::Unknown } else { Error::Refused };
         let (slot, refused) =
-            (Arc::<Slot>::default(), |error: &(dyn std::error::Error + 'static)| failed(with_causes(error)));
+            (Arc::<Slot>::default(), |error: &(dyn std::error::Error + 'static)| failed(chain(error)));
         let connector = Connector::new(&settings.peer_tls, &settings.advertise_peer_urls).map_err(|it| refused(&it))?;
         let listener =
             Listener::bind("--listen-peer-urls", &settings.listen_peer_urls, false).map_err(|it| refused(&it))?;

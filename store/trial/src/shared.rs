@@ -111,17 +111,6 @@ pub(crate) async fn blocking<T: Send + 'static>(
     fairlead_task::spawn_blocking(work).await.map_err(std::io::Error::other)?
 }
 
-/// The message of `error`, followed by those of its causes.
-pub(crate) fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut text = error.to_string();
-    for cause in std::iter::successors(error.source(), |cause| cause.source()).map(ToString::to_string) {
-        if !text.contains(&cause) {
-            text = format!("{text}: {cause}");
-        }
-    }
-    text
-}
-
 #[cfg(test)]
 pub(crate) mod testing {
     use std::sync::Arc;

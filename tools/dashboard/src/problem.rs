@@ -67,7 +67,7 @@ impl From<rest::Error> for Problem {
             None | Some(429 | 500..) => Cause::Unavailable,
             Some(_) => Cause::Invalid,
         };
-        cause.with(rest::chain(&error))
+        cause.with(fairlead_errors::chain(&error))
     }
 }
 
@@ -75,7 +75,7 @@ impl From<fairlead_inspect::Error> for Problem {
     fn from(error: fairlead_inspect::Error) -> Problem {
         match error {
             fairlead_inspect::Error::Request(error) => error.into(),
-            other => Cause::NotFound.with(rest::chain(&other)),
+            other => Cause::NotFound.with(fairlead_errors::chain(&other)),
         }
     }
 }
@@ -87,7 +87,7 @@ impl From<etcd::Error> for Problem {
             etcd::Error::Refused { .. } if !error.is_transient() => Cause::Invalid,
             _ => Cause::Unavailable,
         };
-        cause.with(rest::chain(&error))
+        cause.with(fairlead_errors::chain(&error))
     }
 }
 

@@ -1,7 +1,7 @@
 //! `why` on a federation's hub, where an object has a Placement and no pods.
 
 use fairlead_api::object::Object;
-use fairlead_client::rest::chain;
+use fairlead_errors::chain;
 use fairlead_explain::why::{Report, Verdict};
 use fairlead_federation_api::{Assignment, GROUP, ObjectId, Placed};
 

@@ -1,7 +1,7 @@
 //! Reads an object's history: the entries from the journal, and the versions from the store.
 
 use fairlead_api::object::Object;
-use fairlead_client::rest::chain;
+use fairlead_errors::chain;
 use fairlead_explain::history::{History, diff, is_status, revealing_diff};
 use fairlead_explain::secrets;
 use fairlead_journal::{Effect, Page};

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use fairlead_client::rest::chain;
+use fairlead_errors::chain;
 use fairlead_explain::why::{Report, Verdict};
 use fairlead_store_health::{Health, Quorum};
 

@@ -1,6 +1,7 @@
 //! Runs the rules of `why` against a cluster: reads what they ask for until they have a report.
 
-use fairlead_client::rest::{ListOptions, Resource, Selection, chain};
+use fairlead_client::rest::{ListOptions, Resource, Selection};
+use fairlead_errors::chain;
 use fairlead_explain::why::{Connection, Fact, Facts, Query, Report, Survey, Upgrade, Verdict};
 
 use fairlead_explain::entry;

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use fairlead_api::gvk::GroupVersionKind;
 use fairlead_api::object::{Object, Value};
 use fairlead_api::user::User;
-use fairlead_client::rest::chain;
+use fairlead_errors::chain;
 
 use super::access_review::GROUP;
 use super::conditions::request;

@@ -86,7 +86,7 @@ impl Feed {
                     self.suspend();
                 }
                 Err(error) => {
-                    let error = fairlead_client::rest::chain(&error);
+                    let error = fairlead_errors::chain(&error);
                     tracing::warn!(collection = %self.shared.collection().prefix(), %error, "watch cache failed to list from the store; retrying");
                     pause.wait().await;
                 }

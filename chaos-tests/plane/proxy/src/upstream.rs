@@ -96,7 +96,7 @@ impl Upstream {
         let (dialer, link) = match &self.transport {
             Transport::Dialed(dialer, link) => (dialer, link),
             Transport::Remote(client) => {
-                return client.forward(request).await.map_err(|error| io::Error::other(rest::chain(&error)));
+                return client.forward(request).await.map_err(|error| io::Error::other(fairlead_errors::chain(&error)));
             }
         };
         let response = match dialer.send(link, request.clone()).await? {

@@ -18,9 +18,7 @@ fn is_static(program: &Path) -> bool {
 
 /// Writes the archive into `directory`. `None` if there is no statically linked busybox in `PATH`.
 pub fn build(directory: &Path) -> Result<Option<PathBuf>, Error> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let Some(busybox) = std::env::split_paths(&path).map(|each| each.join("busybox")).find(|each| is_static(each))
-    else {
+    let Some(busybox) = fairlead_files::programs_on_path("busybox").into_iter().find(|each| is_static(each)) else {
         return Ok(None);
     };
     let files = busybox_files(&busybox).during(format_args!("read {}", busybox.display()))?;

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use fairlead_chaos_tests::run::Error as StoreError;
-use fairlead_client::rest::chain;
+use fairlead_errors::chain;
 
 /// A run that could not be carried out.
 #[derive(Debug, thiserror::Error)]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use fairlead_client::rest::chain;
+use fairlead_errors::chain;
 use fairlead_store::config::{Config, InitialCluster, Url};
 use fairlead_store::engine::mem::MemEngine;
 use fairlead_store::engine::{self, Engine};

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use fairlead_api::object::Object;
 use fairlead_chaos_tests::cluster::process::Port;
-use fairlead_client::rest::chain;
 use fairlead_client::typed::Api;
+use fairlead_errors::chain;
 use fairlead_plane_run::Cluster;
 use fairlead_typed::authentication_v1::TokenRequest;
 use fairlead_typed::core_v1::ServiceAccount;

@@ -4,7 +4,8 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use fairlead_api::json;
-use fairlead_client::rest::{self, Api, Client, DeleteOptions, Patch, Resource, chain};
+use fairlead_client::rest::{self, Api, Client, DeleteOptions, Patch, Resource};
+use fairlead_errors::chain;
 use fairlead_plane_history::{Key, resource_name};
 use tokio::time::{Instant, sleep};
 

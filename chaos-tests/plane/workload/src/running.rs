@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use fairlead_api::status::Reason;
 use fairlead_client::chance::Chance;
-use fairlead_client::rest::{self, Client, Options, Pipe, chain};
+use fairlead_client::rest::{self, Client, Options, Pipe};
+use fairlead_errors::chain;
 use fairlead_plane_history::{Event, Process, ProcessInfo, ProcessStep, Recorder, Role};
 use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::apps_v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};

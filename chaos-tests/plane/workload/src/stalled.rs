@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use fairlead_client::rest::{self, Client, Config, Patch, chain};
+use fairlead_client::rest::{self, Client, Config, Patch};
 use fairlead_client::typed::Api;
+use fairlead_errors::chain;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{ConfigMap, Namespace};
 use futures::future::join_all;

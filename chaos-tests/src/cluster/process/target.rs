@@ -44,9 +44,8 @@ impl Target {
     pub fn etcd() -> Result<Target, Error> {
         let mut candidates: Vec<PathBuf> = env::var_os("FAIRLEAD_ETCD_BIN").map(PathBuf::from).into_iter().collect();
         if candidates.is_empty() {
-            let path = env::var_os("PATH").unwrap_or_default();
-            candidates.extend(env::split_paths(&path).map(|folder| folder.join("etcd")));
-            let real = candidates.iter().find(|candidate| candidate.is_file() && !is_our_etcd(candidate));
+            candidates = fairlead_files::programs_on_path("etcd");
+            let real = candidates.iter().find(|candidate| !is_our_etcd(candidate));
             let looked = vec!["PATH, where Fairlead's own etcd does not count".to_owned()];
             let missing = Error::ProgramMissing { program: "etcd", variable: "FAIRLEAD_ETCD_BIN", looked };
             return real.cloned().map(Target::Etcd).ok_or(missing);

@@ -4,7 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use fairlead_chaos_tests::run::Verdict;
-use fairlead_client::rest::{Kubeconfig, chain};
+use fairlead_client::rest::Kubeconfig;
+use fairlead_errors::chain;
 use fairlead_store_cli::chaos::{Usage, external, run};
 use tokio_util::sync::CancellationToken;
 

@@ -3,8 +3,9 @@
 use std::io;
 use std::time::Duration;
 
-use fairlead_client::rest::{Client, ListOptions, chain};
+use fairlead_client::rest::{Client, ListOptions};
 use fairlead_client::typed::Api;
+use fairlead_errors::chain;
 use fairlead_store_cli::demo::{Actor, Child as _, Screen, describe};
 use fairlead_typed::coordination_v1::Lease;
 use fairlead_typed::core_v1::{Node, Pod};

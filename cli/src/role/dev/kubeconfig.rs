@@ -3,10 +3,11 @@
 //! Guarantees: the file is replaced atomically and is private; other clusters, users and contexts stay; a file that is not a
 //! kubeconfig is rejected. If nothing else changed the file meanwhile, its earlier bytes come back at the end.
 
-use std::io::{ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
+use fairlead_files::PRIVATE;
 use serde_json::{Value, json};
 
 const LISTS: [&str; 3] = ["clusters", "users", "contexts"];
@@ -38,25 +39,14 @@ impl File {
         Ok(File { path, bytes, config })
     }
 
-    /// A new file with mode 0600 beside this one.
-    fn temporary(&self) -> anyhow::Result<tempfile::NamedTempFile> {
-        let directory = self.path.parent().context("it has no directory")?;
-        std::fs::create_dir_all(directory)?;
-        Ok(tempfile::NamedTempFile::new_in(directory)?)
+    fn create_directory(&self) -> std::io::Result<()> {
+        std::fs::create_dir_all(fairlead_files::parent(&self.path))
     }
 
     fn replace(&self, bytes: Option<&[u8]>) -> anyhow::Result<()> {
         let Some(bytes) = bytes else { return Ok(std::fs::remove_file(&self.path)?) };
-        let mut temporary = self.temporary()?;
-        temporary.write_all(bytes)?;
-        if let Ok(old) = std::fs::metadata(&self.path) {
-            use std::os::unix::fs::{MetadataExt as _, fchown};
-            // Under sudo the user's file stays the user's. Only root may do this, and only root needs to.
-            drop(fchown(temporary.as_file(), Some(old.uid()), Some(old.gid())));
-            temporary.as_file().sync_all()?;
-        }
-        temporary.persist(&self.path)?;
-        Ok(())
+        self.create_directory()?;
+        Ok(fairlead_files::replace_shared(&self.path, bytes, PRIVATE)?)
     }
 }
 
@@ -86,7 +76,11 @@ fn cannot_use(path: &Path) -> String {
 
 /// Fails if [`Installed::new`] would.
 pub(super) fn check(path: &Path) -> anyhow::Result<()> {
-    File::read(path).and_then(|file| file.temporary()).map(drop).with_context(|| cannot_use(path))
+    let try_writing = |file: File| {
+        file.create_directory()?;
+        Ok(fairlead_files::stage(&file.path, &[], PRIVATE)?)
+    };
+    File::read(path).and_then(try_writing).map(drop).with_context(|| cannot_use(path))
 }
 
 /// Writes the kubeconfigs of several clusters into one, each as `fairlead-NAME`. The first is current.

@@ -1,7 +1,7 @@
 //! Reads a kubeconfig's user again, for renewed tokens, and writes refreshed ones back.
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::fs::{MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,7 +10,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 use fairlead_api::yaml;
 use serde_json::Value;
-use tempfile::NamedTempFile;
 use tokio::sync::Mutex;
 
 use super::{Entry, Kubeconfig, TokenSource};
@@ -87,11 +86,9 @@ impl Entry {
 
 /// Keeps the owner and the mode. A full disk or a crash leaves the old content.
 fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
-    let (old, mut new) = (fs::metadata(path)?, NamedTempFile::new_in(path.parent().unwrap_or(path))?);
-    new.write_all(content)?;
-    let is_owned = fchown(new.as_file(), Some(old.uid()), Some(old.gid())).is_ok();
-    new.as_file().set_permissions(old.permissions())?;
-    new.as_file().sync_all()?;
+    let old = fs::metadata(path)?;
+    let new = fairlead_files::stage(path, content, old.mode())?;
+    let is_owned = fchown(&new, Some(old.uid()), Some(old.gid())).is_ok();
     // Another user's file, or one that is mounted into a container, can only be written in place.
     if is_owned && new.persist(path).is_ok() { Ok(()) } else { fs::write(path, content) }
 }

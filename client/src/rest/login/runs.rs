@@ -4,13 +4,14 @@
 
 use std::time::Duration;
 
+use fairlead_errors::chain;
 use fairlead_task::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{Fresh, none};
-use crate::rest::error::{BoxError, Error, chain};
+use crate::rest::error::{BoxError, Error};
 
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);

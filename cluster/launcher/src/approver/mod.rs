@@ -9,8 +9,9 @@ mod serving;
 use std::time::Duration;
 
 use fairlead_client::cache::InformerOptions;
-use fairlead_client::rest::{self, Client, chain};
+use fairlead_client::rest::{self, Client};
 use fairlead_client::typed::{Api, Delta, Informer};
+use fairlead_errors::chain;
 use fairlead_typed::certificates_v1::{CertificateSigningRequest, CertificateSigningRequestCondition};
 use tokio_util::sync::CancellationToken;
 

@@ -129,7 +129,7 @@ fn is_unused(directory: &Path) -> Result<bool> {
 /// # Errors
 /// If a flag is wrong, the store cannot be used or holds another cluster, or a file cannot be written.
 pub async fn write_components(options: &ComponentsOptions) -> Result<()> {
-    let missing = || Error::permanent("--datastore-endpoint is required; docs/production.md sets up a store");
+    let missing = || Error::permanent("--datastore-endpoint is required; docs/store/production.md sets up a store");
     let datastore = options.datastore.resolve()?.ok_or_else(missing)?;
     let first = options.control_plane.first().ok_or_else(|| Error::permanent("--control-plane is empty"))?;
     let server = options.server.as_deref().map(server_address).transpose().map_err(Error::permanent)?;
@@ -165,7 +165,7 @@ pub async fn write_components(options: &ComponentsOptions) -> Result<()> {
     print(format_args!(
         "Copy each machine its own directory, and start each component in the directory of its name: fairlead COMPONENT $(cat flags)\n\
          Once an apiserver runs, grant the components their rights, in {}: kubectl --kubeconfig admin.kubeconfig apply -f rights.yaml\n\
-         {KEYS} and admin.kubeconfig give full access; keep them off the machines. See docs/components.md.",
+         {KEYS} and admin.kubeconfig give full access; keep them off the machines. See docs/cluster/components.md.",
         options.directory.display()
     ));
     Ok(())

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fairlead_client::etcd::pb::compare::{CompareTarget, TargetUnion};
 use fairlead_client::etcd::pb::request_op::Request;
 use fairlead_client::etcd::{self, Client, kv, pb};
-use fairlead_client::rest::chain;
+use fairlead_errors::chain;
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 
@@ -164,7 +164,7 @@ impl Datastore {
         };
         Error::permanent(format_args!(
             "{self} holds another cluster's data, so nothing was changed; {way_in}use another store, or see \
-             docs/external-store.md#delete-a-cluster"
+             docs/cluster/external-store.md#delete-a-cluster"
         ))
     }
 
@@ -176,7 +176,7 @@ impl Datastore {
         Error::permanent(format_args!(
             "the token does not fit: {self} has a cluster's keys under another token, so nothing was changed. If the store was \
              restored to before `fairlead token rotate`, first start a server that has its data directory, or copy the newest \
-             cluster.json into this one, or give the token of the backup's time; see docs/external-store.md#back-up-and-restore. \
+             cluster.json into this one, or give the token of the backup's time; see docs/cluster/external-store.md#back-up-and-restore. \
              Otherwise give the newest token, and check --datastore-endpoint"
         ))
     }

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use fairlead_assembly::ApiserverFlags;
 use fairlead_client::etcd::{self, Client, Identity, Tls};
-use fairlead_client::rest::chain;
 use fairlead_client::tls::Trust;
+use fairlead_errors::chain;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{During as _, Error, Result};

@@ -40,7 +40,7 @@ pub(crate) fn check_flags(options: &ServerOptions) -> Result<()> {
     let extra = options.extra(fairlead_assembly::Component::Apiserver);
     let mut extra = extra.flags().map(|(name, _)| name);
     let problem = if options.restore.is_some() {
-        "--restore; restore that store itself, see docs/external-store.md#back-up-and-restore".to_owned()
+        "--restore; restore that store itself, see docs/cluster/external-store.md#back-up-and-restore".to_owned()
     } else if options.archive.location().is_some() {
         "--etcd-s3 or --archive-to; archive that store itself".to_owned()
     } else if options.etcd_expose_metrics || !options.store_arg.is_empty() || !options.etcd_arg.is_empty() {

@@ -5,7 +5,8 @@
 use fairlead_api::object::{Map, Object, Value};
 use fairlead_api::status::Cause;
 use fairlead_client::rest::discovery::Discovery;
-use fairlead_client::rest::{Client, Resource, chain};
+use fairlead_client::rest::{Client, Resource};
+use fairlead_errors::chain;
 use fairlead_typed::Struct as _;
 use fairlead_typed::meta_v1::ObjectMeta;
 

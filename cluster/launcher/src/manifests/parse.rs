@@ -4,8 +4,8 @@ use fairlead_api::body::{self, Form};
 use fairlead_api::json::{self, Unknown};
 use fairlead_api::object::{Object, Value};
 use fairlead_api::yaml;
-use fairlead_client::rest::chain;
 use fairlead_client::typed::resource;
+use fairlead_errors::chain;
 use fairlead_typed::core_v1::Secret;
 use fairlead_typed::{Bytes, Kind as _};
 

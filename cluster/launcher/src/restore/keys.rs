@@ -145,7 +145,7 @@ impl Keys {
         if self.lacks_token_of(&later.own) {
             return Err(Error::permanent(
                 "the servers' token was rotated after that point, so nothing was changed; give --token-file the newest one, or \
-                 see docs/cluster-archive.md#rotations",
+                 see docs/cluster/archive.md#rotations",
             ));
         }
         for (timeline, _) in later.successors.iter().filter(|(_, record)| self.lacks_token_of(record)) {

@@ -54,7 +54,7 @@ pub(super) async fn request_refresh(admin: &Client, key: &str) -> Result<()> {
                 Err(error) if error.is_not_found() => {}
                 // A tenant can make an object that takes no more annotations. It must not hold up rotations, and --finish names it.
                 Err(error) if error.status().is_some_and(|it| matches!(it.code, 400 | 403 | 413 | 422)) => {
-                    tracing::warn!(error = rest::chain(&error), "cannot request new tokens for {name}");
+                    tracing::warn!(error = fairlead_errors::chain(&error), "cannot request new tokens for {name}");
                 }
                 patched => drop(patched.during(format_args!("request new tokens for {name}"))?),
             }

@@ -128,7 +128,9 @@ impl Agent {
             };
             sent = send
                 .await
-                .inspect_err(|error| tracing::warn!(error = rest::chain(error), "cannot report the capacity"))
+                .inspect_err(|error| {
+                    tracing::warn!(error = fairlead_errors::chain(error), "cannot report the capacity")
+                })
                 .ok();
             if tokio::time::timeout(self.settings.lease / 4, self.orphans_changed.notified()).await.is_ok() {
                 tokio::time::sleep(BATCH_DELAY).await;

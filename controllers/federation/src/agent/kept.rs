@@ -109,7 +109,7 @@ impl Agent {
     pub(super) async fn watch_earlier_kinds(&self) -> Infallible {
         let mut searched = HashSet::new();
         while let Err(error) = self.search_kinds(&mut searched).await {
-            tracing::warn!(error = rest::chain(&error), "cannot look for orphans; retrying");
+            tracing::warn!(error = fairlead_errors::chain(&error), "cannot look for orphans; retrying");
             tokio::time::sleep(self.settings.lease).await;
         }
         self.orphans_changed.notify_one();

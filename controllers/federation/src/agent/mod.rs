@@ -138,7 +138,11 @@ async fn serve(queue: &Queue<String>, operation: &str, handle: Handle<'_>) -> In
                 Ok(()) => queue.forget(&key),
                 Err(error) => {
                     if !error.is_conflict() {
-                        tracing::warn!(key = *key, error = rest::chain(&error), "cannot {operation}; retrying");
+                        tracing::warn!(
+                            key = *key,
+                            error = fairlead_errors::chain(&error),
+                            "cannot {operation}; retrying"
+                        );
                     }
                     queue.retry(key.clone());
                 }

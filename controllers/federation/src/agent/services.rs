@@ -93,7 +93,7 @@ impl Agent {
             match result {
                 Ok(()) if !self.settings.clusterset => std::future::pending().await,
                 Ok(()) => {}
-                Err(error) => tracing::warn!(error = rest::chain(&error), "cannot share Services; retrying"),
+                Err(error) => tracing::warn!(error = fairlead_errors::chain(&error), "cannot share Services; retrying"),
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }

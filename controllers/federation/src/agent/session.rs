@@ -125,7 +125,10 @@ impl Agent {
                 Error::Request(error) if has_code(error, 401) => tracing::error!(
                     "the credentials are rejected: they have expired, or this member was removed; join with a new token"
                 ),
-                error => tracing::warn!(error = rest::chain(error), "the session with the hub has ended; retrying"),
+                error => tracing::warn!(
+                    error = fairlead_errors::chain(error),
+                    "the session with the hub has ended; retrying"
+                ),
             }
             turn = turn.wrapping_add(1);
             sleep(self.client().chance().between(Duration::from_millis(500), Duration::from_secs(1))).await;
@@ -146,7 +149,9 @@ impl Agent {
             } else {
                 match membership::renew(self.client(), &hub, &credentials, &key).await {
                     Ok(()) => return Err(Error::Invalid("the hub has issued new credentials".into())),
-                    Err(error) => tracing::warn!(error = rest::chain(&error), "cannot renew the credentials"),
+                    Err(error) => {
+                        tracing::warn!(error = fairlead_errors::chain(&error), "cannot renew the credentials")
+                    }
                 }
             }
         }
@@ -188,7 +193,7 @@ impl Agent {
         loop {
             let current = self.credentials().unwrap_or_else(|_| first.clone());
             if let Err(error) = membership::renew(self.client(), hub, &current, &current.key).await {
-                tracing::warn!(error = rest::chain(&error), "cannot renew the credentials");
+                tracing::warn!(error = fairlead_errors::chain(&error), "cannot renew the credentials");
             }
             sleep(RENEWAL_INTERVAL).await;
         }

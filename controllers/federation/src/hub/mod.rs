@@ -168,7 +168,7 @@ async fn lead(client: Client, metrics: Metrics, stop: CancellationToken) -> Resu
     let discovery = loop {
         match prepare(&client).await {
             Ok(discovery) => break discovery,
-            Err(error) => tracing::warn!(error = rest::chain(&error), "cannot prepare the hub; retrying"),
+            Err(error) => tracing::warn!(error = fairlead_errors::chain(&error), "cannot prepare the hub; retrying"),
         }
         tokio::time::sleep(RETRY_DELAY).await;
     };

@@ -7,8 +7,9 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use fairlead_client::rest::{Client, chain};
+use fairlead_client::rest::Client;
 use fairlead_client::typed::Api;
+use fairlead_errors::chain;
 use fairlead_typed::core_v1::{PersistentVolume, PersistentVolumeClaim};
 use fairlead_typed::{Kind as _, ResourceKind};
 use serde::Deserialize;

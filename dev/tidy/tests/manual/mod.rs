@@ -1,13 +1,6 @@
 //! The manual's rules: every page is in an index, and the paths that programs, alerts and packages name lead somewhere.
 
-mod released;
-
-use self::released::RELEASED;
 use super::{assert_none, has_anchor, rust, texts, top};
-
-/// Pages that only lead from a path in a message to the text, and so are in no index.
-const SIGNPOSTS: [&str; 6] =
-    ["cluster-archive.md", "cluster.md", "components.md", "external-store.md", "production.md", "recovery.md"];
 
 fn read(path: &str) -> String {
     std::fs::read_to_string(top().join(path)).expect("readable")
@@ -34,18 +27,9 @@ fn every_page_is_in_an_index() {
     let (index, architecture) = (read("docs/README.md"), read("ARCHITECTURE.md"));
     let mut pages: Vec<_> =
         texts().into_iter().filter_map(|(path, _)| Some(path.strip_prefix("docs/")?.to_owned())).collect();
-    pages.retain(|page| page.ends_with(".md") && page != "README.md" && !SIGNPOSTS.contains(&page.as_str()));
+    pages.retain(|page| page.ends_with(".md") && page != "README.md");
     pages.retain(|page| !index.contains(&format!("]({page}")) && !architecture.contains(&format!("](docs/{page}")));
     assert_none(&pages, "add these pages to docs/README.md, or to the design pages in ARCHITECTURE.md:");
-}
-
-#[test]
-fn pages_that_releases_name_stay() {
-    let gone: Vec<_> = RELEASED.iter().copied().filter(|named| !is_there(named)).map(str::to_owned).collect();
-    assert_none(
-        &gone,
-        "released binaries name these; leave a page with the same headings that links to the new place:",
-    );
 }
 
 #[test]

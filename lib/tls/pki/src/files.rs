@@ -1,11 +1,11 @@
 //! Writes files atomically: after a crash a file is complete or unchanged, and it never has a wider mode than its own.
 
-use std::fs::{DirBuilder, File, Permissions};
-use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
+use std::fs::DirBuilder;
+use std::io::ErrorKind;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
-use tempfile::NamedTempFile;
+use fairlead_files::parent;
 
 use crate::{During as _, Error};
 
@@ -13,18 +13,6 @@ use crate::{During as _, Error};
 pub const PRIVATE: u32 = 0o600;
 /// The mode of certificates.
 pub const PUBLIC: u32 = 0o644;
-
-fn parent(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
-}
-
-fn stage(path: &Path, content: &str, mode: u32) -> io::Result<NamedTempFile> {
-    let mut file = NamedTempFile::new_in(parent(path))?;
-    file.write_all(content.as_bytes())?;
-    file.as_file().set_permissions(Permissions::from_mode(mode))?;
-    file.as_file().sync_all()?;
-    Ok(file)
-}
 
 /// Creates a directory that only its owner can enter, unless it exists.
 ///
@@ -43,11 +31,7 @@ pub fn create_directory(path: &Path) -> Result<(), Error> {
 /// # Errors
 /// If it exists or cannot be written.
 pub fn create(path: &Path, content: &str, mode: u32) -> Result<(), Error> {
-    let write = || {
-        stage(path, content, mode)?.persist_noclobber(path)?;
-        File::open(parent(path))?.sync_all()
-    };
-    write().during(format_args!("create {}", path.display()))
+    fairlead_files::create(path, content.as_bytes(), mode).during(format_args!("create {}", path.display()))
 }
 
 /// Writes or replaces a file, unless it has this content already. A replaced file keeps its owner if the caller may set that.
@@ -58,15 +42,7 @@ pub fn replace(path: &Path, content: &str, mode: u32) -> Result<(), Error> {
     if std::fs::read(path).is_ok_and(|old| old == content.as_bytes()) {
         return Ok(());
     }
-    let write = || {
-        let staged = stage(path, content, mode)?;
-        if let Ok(old) = path.metadata() {
-            drop(std::os::unix::fs::fchown(&staged, Some(old.uid()), Some(old.gid())));
-        }
-        staged.persist(path)?;
-        File::open(parent(path))?.sync_all()
-    };
-    write().during(format_args!("write {}", path.display()))
+    fairlead_files::replace_shared(path, content.as_bytes(), mode).during(format_args!("write {}", path.display()))
 }
 
 /// The content of a file, or `None` if nothing has that name.

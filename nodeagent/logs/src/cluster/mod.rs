@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use fairlead_client::cache::Informer;
 use fairlead_client::leader_election::{Election, Elector};
-use fairlead_client::rest::{Client, chain};
+use fairlead_client::rest::Client;
+use fairlead_errors::chain;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use events::EventRecord;

@@ -7,8 +7,9 @@ use fairlead_api::body::{Form, decode};
 use fairlead_api::json::Unknown;
 use fairlead_api::object::Object;
 use fairlead_client::cache::Informer;
-use fairlead_client::rest::{self, Client, DeleteOptions, Resource, chain};
+use fairlead_client::rest::{self, Client, DeleteOptions, Resource};
 use fairlead_client::typed::resource;
+use fairlead_errors::chain;
 use fairlead_typed::rbac_v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fairlead_client::cache::Informer;
-use fairlead_client::rest::{self, Client, ListOptions, Patch, chain};
+use fairlead_client::rest::{self, Client, ListOptions, Patch};
 use fairlead_client::typed::resource;
+use fairlead_errors::chain;
 use fairlead_typed::core_v1::Node;
 use futures::StreamExt as _;
 use serde_json::{Value, json};

@@ -4,8 +4,9 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use tokio::fs::{self, File};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use fairlead_files::{DEFAULT_MODE, Durability};
+use tokio::fs::File;
+use tokio::io::AsyncReadExt as _;
 use tokio::sync::watch;
 
 use crate::decisions::{Record, Versions};
@@ -68,12 +69,12 @@ pub(crate) async fn read(path: &Path) -> Record {
 }
 
 async fn write(path: &Path, text: &str) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
-    let mut file = File::create(&temporary).await?;
-    file.write_all(text.as_bytes()).await?;
-    file.flush().await?;
-    file.sync_all().await?;
-    fs::rename(&temporary, path).await
+    let path = path.to_owned();
+    let text = text.to_owned();
+    let write = move || {
+        fairlead_files::replace(&path, &path.with_extension("tmp"), text.as_bytes(), DEFAULT_MODE, Durability::Synced)
+    };
+    fairlead_task::spawn_blocking(write).await?
 }
 
 /// Writes the newest record after each change. It runs beside the elections, so that a slow disk delays none.

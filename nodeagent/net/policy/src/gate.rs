@@ -22,7 +22,7 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 #[non_exhaustive]
 pub enum Error {
     /// The API server did not respond with the namespace's policies.
-    #[error("cannot list the pod's NetworkPolicies: {}", rest::chain(.0))]
+    #[error("cannot list the pod's NetworkPolicies: {}", fairlead_errors::chain(.0))]
     Api(rest::Error),
     /// The kernel was not updated.
     #[error("cannot enforce NetworkPolicy: {0}")]

@@ -13,8 +13,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use fairlead_client::rest::{self, Login, Source, chain};
+use fairlead_client::rest::{self, Login, Source};
 use fairlead_cni::{During as _, Error, Result};
+use fairlead_errors::chain;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use control::Process;

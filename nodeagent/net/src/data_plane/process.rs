@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use fairlead_balancer::Failover;
 use fairlead_client::controller::Context;
-use fairlead_client::rest::{self, Client, Options, chain};
+use fairlead_client::rest::{self, Client, Options};
 use fairlead_cni::netlink::{LOOPBACK, Netlink};
 use fairlead_cni::{BRIDGE_PREFIX, During as _, ROUTED_PREFIX, Result};
+use fairlead_errors::chain;
 use fairlead_nft::Interface;
 use fairlead_overlay::Relay;
 use fairlead_task::SpawnBoxed as _;

@@ -12,7 +12,7 @@ mod registration;
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Write as _};
+use std::io;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{DirBuilderExt as _, FileTypeExt as _};
 use std::path::{Path, PathBuf};
@@ -20,6 +20,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use fairlead_api::selector::label_words::key_problems;
+use fairlead_files::{DEFAULT_MODE, Durability};
 use fairlead_volume::blocking;
 use futures::StreamExt as _;
 use prost::Message as _;
@@ -118,13 +119,10 @@ impl Devices {
         if stored.as_ref() == Ok(&changed) {
             return Ok(());
         }
-        let (root, bytes) = (self.root.clone(), changed.encode_to_vec());
+        let path = self.root.join(CHECKPOINT);
+        let bytes = changed.encode_to_vec();
         let write = move || {
-            let staged = root.join(CHECKPOINT).with_extension("new");
-            let mut file = File::create(&staged)?;
-            file.write_all(&bytes).and_then(|()| file.sync_all())?;
-            fs::rename(staged, root.join(CHECKPOINT))?;
-            File::open(root)?.sync_all()
+            fairlead_files::replace(&path, &path.with_extension("new"), &bytes, DEFAULT_MODE, Durability::Synced)
         };
         blocking(write).await.map_err(|error| format!("cannot write {CHECKPOINT}: {error}"))?;
         *stored = Ok(changed);

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use fairlead_client::rest::chain;
+use fairlead_errors::chain;
 use fairlead_http::Stream;
 use fairlead_http::client::Connector;
 use futures::TryFutureExt as _;

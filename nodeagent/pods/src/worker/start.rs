@@ -6,9 +6,9 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::sync::Arc;
 
 use fairlead_client::cause;
-use fairlead_client::rest::chain;
 use fairlead_client::typed::{Api, Cached};
 use fairlead_cri::{Labels, annotation, v1};
+use fairlead_errors::chain;
 use fairlead_typed::core_v1::{Container, Pod};
 use fairlead_typed::node_v1::RuntimeClass;
 use fairlead_volume::{MountedVolumes, Sources, blocking};

@@ -5,12 +5,12 @@
 //! A certificate from elsewhere is used as it is, and a key that can be read is never replaced.
 //! Source: etcd `client/pkg/transport/listener.go` `SelfCert`.
 
-use std::fs::{self, OpenOptions};
-use std::io::Write as _;
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::fs;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use fairlead_files::{Durability, PRIVATE};
 use fairlead_tls::{Certificate, IssuingKey};
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyUsagePurpose};
 
@@ -109,11 +109,7 @@ fn renewal(certificate: &Certificate) -> SystemTime {
 
 /// Writes beside the file, then renames over it.
 fn replace(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    let beside = path.with_extension("tmp");
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&beside)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&beside, path)
+    fairlead_files::replace(path, &path.with_extension("tmp"), bytes, PRIVATE, Durability::Synced)
 }
 
 #[cfg(test)]

@@ -55,17 +55,10 @@ async fn read<B>(response: Result<Response<B>, Failure>) -> Result<Response<Byte
 where
     B: http_body::Body<Error: Into<Failure>>,
 {
-    let (parts, body) = response.map_err(root_cause)?.into_parts();
-    let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(root_cause)?;
+    let (parts, body) = response.map_err(|error| fairlead_errors::root_cause(&*error))?.into_parts();
+    let body =
+        Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(|error| fairlead_errors::root_cause(&*error))?;
     Ok(Response::from_parts(parts, body.to_bytes()))
-}
-
-fn root_cause(error: Failure) -> String {
-    let mut cause: &dyn std::error::Error = &*error;
-    while let Some(source) = cause.source() {
-        cause = source;
-    }
-    cause.to_string()
 }
 
 impl Peers {

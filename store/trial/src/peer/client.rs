@@ -175,7 +175,7 @@ impl Dialer {
             if let Some(url) = urls.get(attempt % urls.len().max(1))
                 && let Err(error) = self.read_stream(&shared, &inbox, peer, url).await
             {
-                let error = crate::shared::with_causes(&*error);
+                let error = fairlead_errors::chain(&*error);
                 if error != last_error && !shared.stopping.is_cancelled() {
                     tracing::warn!(url, error, "no stream from an etcd member");
                 }

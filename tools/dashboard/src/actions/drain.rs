@@ -49,7 +49,7 @@ async fn evict(api: &Api<Pod>, pods: &[Pod]) -> Result<Vec<Html>> {
         if error.status().is_none_or(|status| matches!(status.code, 429 | 502..=504))
             || error.is_namespace_terminating()
         {
-            waiting.push(ui::notice(Tone::Warn, pod.name(), &rest::chain(&error)));
+            waiting.push(ui::notice(Tone::Warn, pod.name(), &fairlead_errors::chain(&error)));
         } else if !error.is_not_found() && !error.is_conflict() {
             let problem = Problem::from(error);
             failures.push(format!("{}/{}: {}", pod.namespace(), pod.name(), problem.message));

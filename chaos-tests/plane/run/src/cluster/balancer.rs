@@ -76,9 +76,10 @@ pub(crate) struct Balancer {
 
 /// Finds haproxy, which Debian installs outside an ordinary user's `PATH`.
 pub(super) fn find_haproxy() -> Result<PathBuf, Error> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let directories = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
-    let found = directories.map(|directory| directory.join("haproxy")).find(|program| program.is_file());
+    let found = fairlead_files::programs_on_path("haproxy")
+        .into_iter()
+        .chain([PathBuf::from("/usr/sbin/haproxy")])
+        .find(|program| program.is_file());
     found.ok_or_else(|| Error::Precondition("this scenario needs haproxy, which is not installed".to_owned()))
 }
 

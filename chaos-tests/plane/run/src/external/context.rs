@@ -65,7 +65,7 @@ fn options() -> rest::Options {
 }
 
 pub(super) fn connect(config: &rest::Config) -> Result<Client, Error> {
-    Client::new(config.clone(), options()).map_err(|error| Error::Precondition(rest::chain(&error)))
+    Client::new(config.clone(), options()).map_err(|error| Error::Precondition(fairlead_errors::chain(&error)))
 }
 
 fn without_user(url: &str) -> String {

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use fairlead_api::object::Object;
 use fairlead_chaos_tests::external::{Probe, Subject as _};
-use fairlead_client::rest::{self, AsOf, Client, DeleteOptions, Event, ListOptions, Selection, WatchOptions, chain};
+use fairlead_client::rest::{self, AsOf, Client, DeleteOptions, Event, ListOptions, Selection, WatchOptions};
+use fairlead_errors::chain;
 use fairlead_plane_check::FINAL_CHECK;
 use fairlead_typed::Kind as _;
 use fairlead_typed::coordination_v1::Lease;

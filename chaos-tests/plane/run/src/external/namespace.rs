@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use fairlead_chaos_tests::external::Probe;
 use fairlead_client::chance::Chance;
-use fairlead_client::rest::{self, Client, DeleteOptions, chain};
+use fairlead_client::rest::{self, Client, DeleteOptions};
 use fairlead_client::typed::Api;
+use fairlead_errors::chain;
 use fairlead_typed::coordination_v1::Lease;
 use fairlead_typed::core_v1::{ConfigMap, Namespace};
 use serde::Deserialize;

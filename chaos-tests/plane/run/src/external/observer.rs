@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use fairlead_api::object::Object;
 use fairlead_chaos_tests::external::{Probe, Subject as _};
-use fairlead_client::rest::{self, Client, ListOptions, WatchOptions, chain};
+use fairlead_client::rest::{self, Client, ListOptions, WatchOptions};
+use fairlead_errors::chain;
 use fairlead_plane_history::{self as history, Change, Content, Event, Facts, Key};
 use fairlead_plane_proxy::{decode, digest, stored_content};
 use fairlead_task::SpawnBoxed as _;

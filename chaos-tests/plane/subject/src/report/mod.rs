@@ -8,6 +8,7 @@ use std::fs;
 use std::io::{BufReader, Read as _};
 use std::path::{Path, PathBuf};
 
+use fairlead_files::{DEFAULT_MODE, Durability};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::timeline::{Entry, Lane, timeline};
@@ -95,8 +96,9 @@ impl Report {
         for (name, text) in [(JSON, json), (PAGE, page::page(self, directory)), (JUNIT, junit::junit(self))] {
             let (path, partial) = (directory.join(name), directory.join(format!("{name}.partial")));
             fs::create_dir_all(directory)
-                .and_then(|()| fs::write(&partial, text))
-                .and_then(|()| fs::rename(&partial, &path))
+                .and_then(|()| {
+                    fairlead_files::replace(&path, &partial, text.as_bytes(), DEFAULT_MODE, Durability::Unsynced)
+                })
                 .map_err(|error| Error::Precondition(format!("cannot write {}: {error}", path.display())))?;
         }
         Ok(())

@@ -1,7 +1,8 @@
 //! Prepares the cluster for the subject, and starts and kills the subject.
 
-use fairlead_client::rest::{Patch, chain};
+use fairlead_client::rest::Patch;
 use fairlead_client::typed::Api;
+use fairlead_errors::chain;
 use fairlead_plane_history::Key;
 use fairlead_plane_run::parts::{READY_WITHIN, until};
 use fairlead_typed::Kind as _;

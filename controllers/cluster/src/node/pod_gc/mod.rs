@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use fairlead_client::clock::Clock;
 use fairlead_client::controller::{Context, Error, Next, Reconciler, Writer};
-use fairlead_client::rest::{self, DeleteOptions, chain};
+use fairlead_client::rest::{self, DeleteOptions};
 use fairlead_client::typed::{Cached, Lister};
+use fairlead_errors::chain;
 use fairlead_typed::core_v1::{Node, Pod};
 use futures::StreamExt as _;
 use tokio::time::Instant;

@@ -25,7 +25,7 @@ const LISTEN_RETRY: Duration = Duration::from_secs(5);
 pub struct Error(String);
 
 fn failed(operation: &str, error: &(dyn std::error::Error + 'static)) -> Error {
-    Error(format!("cannot {operation}: {}", rest::chain(error)))
+    Error(format!("cannot {operation}: {}", fairlead_errors::chain(error)))
 }
 
 /// Parses a configuration file, for the fuzzer.

@@ -4,12 +4,13 @@
 //! says which member is being replaced, so that a second run continues instead of starting over.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use fairlead_etcd_client::pb;
+use fairlead_files::PRIVATE;
 use fairlead_store::integrity::Kind;
 use fairlead_store::recovery::Stopped;
 use serde::{Deserialize, Serialize};
@@ -84,11 +85,7 @@ impl Journal {
 
     fn save(&self, data_dir: &Path) -> Result<()> {
         std::fs::create_dir_all(data_dir)?;
-        let mut file = tempfile::NamedTempFile::new_in(data_dir)?;
-        file.write_all(&serde_json::to_vec_pretty(self)?)?;
-        file.as_file().sync_all()?;
-        file.persist(data_dir.join(JOURNAL))?;
-        Ok(std::fs::File::open(data_dir)?.sync_all()?)
+        Ok(fairlead_files::replace_shared(&data_dir.join(JOURNAL), &serde_json::to_vec_pretty(self)?, PRIVATE)?)
     }
 }
 

@@ -4,10 +4,11 @@
 //! moves it into place. So a kill at any moment leaves either the old state or the new one. A failed read never counts as empty.
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use fairlead_files::{DEFAULT_MODE, Durability};
 use fairlead_store::data_dir::{self, Identity};
 
 const FOUNDING: &str = "founding";
@@ -140,11 +141,15 @@ impl Volume {
     }
 
     fn write(&self, name: &str, text: &str) -> Result<()> {
-        let partial = self.root.join(format!("{name}.part"));
-        let written =
-            File::create(&partial).and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()));
-        written.with_context(|| format!("cannot write {}", partial.display()))?;
-        self.rename(&partial, &self.root.join(name))
+        let path = self.root.join(name);
+        fairlead_files::replace(
+            &path,
+            &path.with_added_extension("part"),
+            text.as_bytes(),
+            DEFAULT_MODE,
+            Durability::Synced,
+        )
+        .with_context(|| format!("cannot write {}", path.display()))
     }
 }
 
