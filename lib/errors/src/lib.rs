@@ -6,7 +6,7 @@ use std::iter::successors;
 /// An error with its causes, in one line. A cause that the line already ends with is not repeated.
 pub fn chain(error: &dyn Error) -> String {
     let mut line = error.to_string();
-    for cause in successors(error.source(), |cause| cause.source()).map(ToString::to_string) {
+    for cause in successors(error.source(), |&cause| cause.source()).map(ToString::to_string) {
         if !line.ends_with(&cause) {
             line = format!("{line}: {cause}");
         }
@@ -16,7 +16,7 @@ pub fn chain(error: &dyn Error) -> String {
 
 /// The message of the last cause. Libraries for HTTP wrap it in errors that say only which layer has failed.
 pub fn root_cause(error: &dyn Error) -> String {
-    successors(error.source(), |cause| cause.source()).last().map_or_else(|| error.to_string(), ToString::to_string)
+    successors(error.source(), |&cause| cause.source()).last().map_or_else(|| error.to_string(), ToString::to_string)
 }
 
 #[cfg(test)]
