@@ -25,7 +25,9 @@ class Parts(unittest.TestCase):
         self.parts = parts.Parts(ROOT).by_name
 
     def test_whatever_takes_a_sample_runs_in_full_in_a_part(self):
-        sources = [path for path in files() if path.endswith((".rs", ".sh", ".py")) and not path.startswith("dev/scripts/")]
+        sources = [
+            path for path in files() if path.endswith((".rs", ".sh", ".py")) and not path.startswith("dev/scripts/")
+        ]
         sampling = {path for path in sources if b"FAIRLEAD_QUICK" in (ROOT / path).read_bytes()}
         self.assertEqual(sampling, {path for part in self.parts.values() for path in part.sampled.values()})
 

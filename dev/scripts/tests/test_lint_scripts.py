@@ -19,10 +19,7 @@ class Repository(unittest.TestCase):
         self.tree = Path(directory.name)
         self.write({"old.py": "import os\n", "old.sh": UNQUOTED})
         self.write({"p/go.mod": "module p\n\ngo 1.19\n", "p/old.go": SELF_ASSIGNED.format("Old")})
-        self.write({EXEMPT: "old.py
-old.sh
-p/old.go
-"})
+        self.write({EXEMPT: "old.py\nold.sh\np/old.go\n"})
         self.git("init -q")
         self.git("add .")
 
