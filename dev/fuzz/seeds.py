@@ -285,7 +285,7 @@ def state():
         compacted = row(meta, b"compaction", struct.pack(">2q", progress, -1) + revision(2) + running)
         yield b"\3" + mvcc + compacted + row(meta, b"compacted_hash", checksum + rest)
     yield b"\3" + row(leases, one, 2 * one) + row(members, one, b"\x08\1" + field(2, b"a")) + row(alarms, one + one[4:], b"")
-    for key in literals("store/src/meta.rs", "store/src/auth/state.rs"):
+    for key in literals("store/src/storage/meta.rs", "store/src/state/auth/state.rs"):
         if re.fullmatch(r"[a-z/-]+", key):
             yield from (b"\3" + row(meta, key.encode(), value) for value in (b"\1", one, field(1, b"a"), b"\1" + 2 * one + bytes(8)))
 

@@ -11,17 +11,18 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use prost::Message;
 
-use crate::alarm::Alarms;
-use crate::apply::batches::{Batches, Tracked};
-use crate::apply::requests::{self, Requests};
-use crate::apply::{Proposal, decode_header, encode_header};
-use crate::auth::Auth;
-use crate::engine::mem::MemEngine;
-use crate::engine::{Batch, Engine as _, Family, schema};
-use crate::member::Members;
 use crate::raft::{Lineage, wire};
 use crate::rpc::validate;
-use crate::{lease, log, meta, mvcc, snapshot_file};
+use crate::state::alarm::Alarms;
+use crate::state::apply::batches::{Batches, Tracked};
+use crate::state::apply::requests::{self, Requests};
+use crate::state::apply::{Proposal, decode_header, encode_header};
+use crate::state::auth::Auth;
+use crate::state::member::Members;
+use crate::state::{lease, mvcc, snapshot_file};
+use crate::storage::engine::mem::MemEngine;
+use crate::storage::engine::{Batch, Engine as _, Family, schema};
+use crate::storage::{log, meta};
 
 /// etcd's default.
 const TXN_OPS_MAX: usize = 128;
@@ -29,7 +30,8 @@ const TXN_OPS_MAX: usize = 128;
 /// A log entry's commands, as a peer sends them and as apply reads them.
 pub fn entry(data: &[u8]) {
     let mut rest = Bytes::copy_from_slice(data);
-    let valid = crate::apply::entry::validate(rest.clone(), crate::member::version::CURRENT, usize::MAX).is_ok();
+    let valid =
+        crate::state::apply::entry::validate(rest.clone(), crate::state::member::version::CURRENT, usize::MAX).is_ok();
     if let Some(tracked) = Tracked::of(&rest) {
         assert_eq!(Tracked::of(&tracked.without_commands()), Some(tracked));
     }
@@ -155,12 +157,12 @@ fn load_state(mut script: &[u8]) {
 
 /// A transaction, as a client sends it: decoded, checked, and sent back as it came.
 pub fn txn(data: &[u8]) {
-    let decode = |bytes: &[u8]| crate::command::txn::decode(Bytes::copy_from_slice(bytes));
+    let decode = |bytes: &[u8]| crate::state::command::txn::decode(Bytes::copy_from_slice(bytes));
     let Ok(mut request) = decode(data) else { return };
     crate::rpc::kv::request_id::take(&mut request);
     let checked = validate::txn(&request, TXN_OPS_MAX);
     let mut encoded = Vec::new();
-    crate::command::txn::encode(&request, &mut encoded);
+    crate::state::command::txn::encode(&request, &mut encoded);
     assert_eq!(encoded, request.encode_to_vec(), "the encoding is prost's");
     let again = decode(&encoded).expect("what was encoded decodes");
     assert_eq!(again, request, "a request survives the round trip");
@@ -169,12 +171,12 @@ pub fn txn(data: &[u8]) {
 
 /// A token of either kind, as a client sends it.
 pub fn token(data: &[u8]) {
-    crate::auth::fuzz_token(data);
+    crate::state::auth::fuzz_token(data);
 }
 
 /// A client's bytes, as HTTP/2 frames and as a request body with gzip messages.
 pub fn connection(data: &[u8]) {
-    crate::net::fuzz::http2(data);
+    crate::base::net::fuzz::http2(data);
     crate::rpc::fuzz_gzip(data);
 }
 
@@ -208,8 +210,8 @@ mod tests {
 
         #[test]
         fn a_txn_with_a_request_id_survives_the_round_trip(slot: u128, sequence: u64, since: u64, user: Option<u64>) {
-            let identity = user.map(|revision| crate::auth::Identity { name: "user".into(), revision });
-            let txn = crate::apply::Command::Txn(fairlead_proto::served::etcdserverpb::TxnRequest::default());
+            let identity = user.map(|revision| crate::state::auth::Identity { name: "user".into(), revision });
+            let txn = crate::state::apply::Command::Txn(fairlead_proto::served::etcdserverpb::TxnRequest::default());
             let proposal = Proposal::Once(requests::RequestId { slot, sequence, since }, identity, txn);
             let mut encoded = BytesMut::new();
             proposal.encode(&mut encoded);

@@ -6,11 +6,11 @@ use std::process::Command;
 use std::sync::Arc;
 
 use fairlead_proto::served::etcdserverpb as pb;
-use fairlead_store::engine::rocks::{self, RocksEngine};
-use fairlead_store::engine::{Batch, Engine, Family, schema};
-use fairlead_store::mvcc::{Config, Mvcc, Writer};
-use fairlead_store::snapshot_file::{self, Header};
-use fairlead_store::watch::RevisionEvents;
+use fairlead_store::state::mvcc::{Config, Mvcc, Writer};
+use fairlead_store::state::snapshot_file::{self, Header};
+use fairlead_store::state::watch::RevisionEvents;
+use fairlead_store::storage::engine::rocks::{self, RocksEngine};
+use fairlead_store::storage::engine::{Batch, Engine, Family, schema};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 

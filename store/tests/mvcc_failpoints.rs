@@ -6,9 +6,9 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use fairlead_proto::served::etcdserverpb as pb;
-use fairlead_store::engine::Engine;
-use fairlead_store::engine::mem::MemEngine;
-use fairlead_store::mvcc::{Config, Hashed, Mvcc, Writer};
+use fairlead_store::state::mvcc::{Config, Hashed, Mvcc, Writer};
+use fairlead_store::storage::engine::Engine;
+use fairlead_store::storage::engine::mem::MemEngine;
 use tokio_util::sync::CancellationToken;
 
 fn put(writer: &mut Writer, key: String) {

@@ -16,7 +16,7 @@ use fairlead_nodeagent::Agent;
 use fairlead_pki::{Authority, Subject};
 use fairlead_scheduler::Scheduler;
 use fairlead_store::Store;
-use fairlead_store::config::{self as store_config, InitialCluster, Url};
+use fairlead_store::base::config::{self as store_config, InitialCluster, Url};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;

@@ -5,7 +5,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use fairlead_store::log::{Config, Entry, Log, LogId, Metrics, RealDisk};
+use fairlead_store::storage::log::{Config, Entry, Log, LogId, Metrics, RealDisk};
 
 const ENTRY_BYTES: usize = 300;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use fairlead_proto::served::etcdserverpb as pb;
-use fairlead_store::engine::rocks::{self, RocksEngine};
-use fairlead_store::mvcc::{Config, Mvcc, Writer};
+use fairlead_store::state::mvcc::{Config, Mvcc, Writer};
+use fairlead_store::storage::engine::rocks::{self, RocksEngine};
 
 const KEYS: u64 = 10_000;
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use fairlead_proto::served::etcdserverpb as pb;
-use fairlead_store::engine::mem::MemEngine;
-use fairlead_store::mvcc::{Config, Mvcc, Writer};
-use fairlead_store::watch::{self, Filters, Hub, KeyRange, Output, Spec, Stream};
+use fairlead_store::state::mvcc::{Config, Mvcc, Writer};
+use fairlead_store::state::watch::{self, Filters, Hub, KeyRange, Output, Spec, Stream};
+use fairlead_store::storage::engine::mem::MemEngine;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fairlead_store::config::duration;
+use fairlead_store::base::config::duration;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 

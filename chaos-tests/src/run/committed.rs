@@ -7,8 +7,8 @@ use std::io;
 use std::path::Path;
 
 use fairlead_proto::served::etcdserverpb as pb;
-use fairlead_store::apply::{Command, LogReader, Logged, VERSION};
-use fairlead_store::log::{self, Disk, RealDisk};
+use fairlead_store::state::apply::{Command, LogReader, Logged, VERSION};
+use fairlead_store::storage::log::{self, Disk, RealDisk};
 use pb::compare::{CompareResult, TargetUnion};
 use pb::request_op::Request as Union;
 

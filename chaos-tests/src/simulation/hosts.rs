@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
-use fairlead_store::simulated;
+use fairlead_store::base::simulated;
 use http_body::Body as _;
 use tokio::sync::oneshot;
 use tonic::body::Body;

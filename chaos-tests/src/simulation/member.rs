@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use fairlead_store::config::{ClusterState, Config, InitialCluster, Url};
-use fairlead_store::log::{self, Log, MemDisk, RealDisk};
-use fairlead_store::net::{self, Fabric, Served};
-use fairlead_store::{Options, Seams, Store, restore};
+use fairlead_store::base::config::{ClusterState, Config, InitialCluster, Url};
+use fairlead_store::base::net::{self, Fabric, Served};
+use fairlead_store::offline::restore;
+use fairlead_store::storage::log::{self, Log, MemDisk, RealDisk};
+use fairlead_store::{Options, Seams, Store};
 use futures::future::BoxFuture;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

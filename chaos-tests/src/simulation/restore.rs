@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use fairlead_store::config::Config;
+use fairlead_store::base::config::Config;
 use tokio::time::{sleep, timeout};
 
 use super::STATUS_WITHIN;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use fairlead_etcd_client::Client;
-use fairlead_store::config;
+use fairlead_store::base::config;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinHandle;
@@ -110,8 +110,12 @@ pub fn run(plan: &Plan, history: &Path) -> anyhow::Result<Ran> {
 /// # Errors
 /// As [`run`].
 #[cfg(feature = "planted")]
-pub fn run_planted(plan: &Plan, history: &Path, bug: Option<fairlead_store::planted::Bug>) -> anyhow::Result<Ran> {
-    on_a_thread(plan, history, move || fairlead_store::planted::on_this_thread(bug))
+pub fn run_planted(
+    plan: &Plan,
+    history: &Path,
+    bug: Option<fairlead_store::base::planted::Bug>,
+) -> anyhow::Result<Ran> {
+    on_a_thread(plan, history, move || fairlead_store::base::planted::on_this_thread(bug))
 }
 
 /// As [`run_planted`], for a bug of either kind.
@@ -119,8 +123,8 @@ pub fn run_planted(plan: &Plan, history: &Path, bug: Option<fairlead_store::plan
 /// # Errors
 /// As [`run`].
 #[cfg(feature = "planted")]
-pub fn run_with_bug(plan: &Plan, history: &Path, bug: fairlead_store::planted::AnyBug) -> anyhow::Result<Ran> {
-    on_a_thread(plan, history, move || fairlead_store::planted::any_on_this_thread(Some(bug)))
+pub fn run_with_bug(plan: &Plan, history: &Path, bug: fairlead_store::base::planted::AnyBug) -> anyhow::Result<Ran> {
+    on_a_thread(plan, history, move || fairlead_store::base::planted::any_on_this_thread(Some(bug)))
 }
 
 /// As [`run`], with members that get random answers when they check whether their leader is dead.
@@ -128,13 +132,13 @@ pub fn run_with_bug(plan: &Plan, history: &Path, bug: fairlead_store::planted::A
 /// # Errors
 /// As [`run`].
 pub fn run_with_lying_detector(plan: &Plan, history: &Path) -> anyhow::Result<Ran> {
-    on_a_thread(plan, history, fairlead_store::simulated::let_detector_lie)
+    on_a_thread(plan, history, fairlead_store::base::simulated::let_detector_lie)
 }
 
 fn on_a_thread(plan: &Plan, history: &Path, begin: impl FnOnce() + Send + 'static) -> anyhow::Result<Ran> {
     let (plan, history) = (plan.clone(), history.to_owned());
     let running = std::thread::Builder::new().name(format!("seed-{}", plan.seed)).spawn(move || {
-        fairlead_store::simulated::this_thread(plan.seed);
+        fairlead_store::base::simulated::this_thread(plan.seed);
         begin();
         simulate(&plan, history)
     })?;

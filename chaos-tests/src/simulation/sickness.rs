@@ -1,6 +1,6 @@
 //! Makes simulated members sick.
 
-use fairlead_store::simulated::DiskFaults;
+use fairlead_store::base::simulated::DiskFaults;
 
 use super::member::{End, Member};
 use super::network::Host;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use anyhow::{Context as _, ensure};
 use fairlead_etcd_client::{Channel, Client, ConnectOptions, Options};
-use fairlead_store::config::Config;
+use fairlead_store::base::config::Config;
 
 use super::call::Caller;
 use super::machines::{Order, Simulated};

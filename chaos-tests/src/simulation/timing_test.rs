@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use fairlead_etcd_client::kv::{key, put};
 use fairlead_etcd_client::{Client, pb};
-use fairlead_store::config::Config;
+use fairlead_store::base::config::Config;
 use fairlead_task::SpawnBoxed as _;
 use futures::FutureExt as _;
 use tokio::task::JoinSet;
@@ -71,7 +71,7 @@ fn simulate_with(configure: fn(&mut Config), test: &(dyn Fn(&mut Cluster) + Sync
     for seed in SEEDS.into_iter().take(count) {
         let run = || {
             println!("seed {seed}");
-            fairlead_store::simulated::this_thread(seed);
+            fairlead_store::base::simulated::this_thread(seed);
             let directory = tempfile::tempdir().unwrap();
             test(&mut Cluster::start(seed, directory.path(), configure));
         };

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use fairlead_store::simulated::{DiskFaults, replace_disk_faults};
+use fairlead_store::base::simulated::{DiskFaults, replace_disk_faults};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{RngExt, SeedableRng};

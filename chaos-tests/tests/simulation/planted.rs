@@ -5,7 +5,7 @@ use std::time::Instant;
 use fairlead_chaos_tests::check::InvariantId;
 use fairlead_chaos_tests::fault::{Sickness, Victims};
 use fairlead_chaos_tests::simulation::{Blow, Plan, Strike, Whom, run, run_with_bug};
-use fairlead_store::planted::AnyBug;
+use fairlead_store::base::planted::AnyBug;
 
 use super::{Folder, complaint, matrix, operations, uneven};
 

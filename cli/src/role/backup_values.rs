@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use fairlead_client::etcd::mvccpb;
 use fairlead_proto::served::etcdserverpb::RangeRequest;
-use fairlead_store::engine::rocks::{self, RocksEngine};
-use fairlead_store::mvcc::{self, Mvcc};
+use fairlead_store::state::mvcc::{self, Mvcc};
+use fairlead_store::storage::engine::rocks::{self, RocksEngine};
 use prost::Message as _;
 
 use super::process::exit_code;
@@ -24,7 +24,7 @@ pub(crate) struct Args {
 
 fn print(args: &Args) -> anyhow::Result<()> {
     let engine = Arc::new(RocksEngine::open(&args.scratch, &rocks::Config::default())?);
-    fairlead_store::backup::load(&args.backup, &*engine)?;
+    fairlead_store::offline::backup::load(&args.backup, &*engine)?;
     let (store, _) = Mvcc::open(engine, mvcc::Config::default())?;
     let mut values = Vec::new();
     for key in &args.key {

@@ -25,9 +25,9 @@ const ROOMS: &[(&str, &[&str])] = &[
             "apiserver/storage/src/storage/etcd/slow_test.rs",
             "store/src/raft/",
             "store/src/rpc/",
-            "store/src/http/",
-            "store/src/net",
-            "store/src/metrics",
+            "store/src/server/http/",
+            "store/src/base/net",
+            "store/src/base/metrics",
             "client/",
             "store/client/",
             "lib/otlp/",
@@ -38,16 +38,16 @@ const ROOMS: &[(&str, &[&str])] = &[
             "bench/",
         ],
     ),
-    ("rocksdb::", &["store/src/engine/"]),
+    ("rocksdb::", &["store/src/storage/engine/"]),
     (
         "axum::",
         &[
             "lib/http/",
             "store/src/rpc/",
-            "store/src/http/",
-            "store/src/net",
-            "store/src/store.rs",
-            "store/src/serving.rs",
+            "store/src/server/http/",
+            "store/src/base/net",
+            "store/src/server/store.rs",
+            "store/src/server/serving.rs",
             "store/gateway/",
             "store/trial/src/peer/server.rs",
             "apiserver/",
@@ -180,7 +180,7 @@ fn http_connections_are_compiled_in_one_crate() {
 #[test]
 fn tls_clients_verify_through_one_crate() {
     // The store adds its own checks to that crate's, and probes verify nothing.
-    let exempt = ["lib/tls/", "store/src/net/tls/", "nodeagent/pods/src/any_server.rs"];
+    let exempt = ["lib/tls/", "store/src/base/net/tls/", "nodeagent/pods/src/any_server.rs"];
     let mut offenders = Vec::new();
     for (path, text) in rust().filter(|(path, _)| !is_test(path) && !exempt.iter().any(|it| path.starts_with(it))) {
         let code = text.split("\nmod tests {").next().unwrap_or_default();

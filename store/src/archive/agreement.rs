@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::record::{Published, Retention};
 use super::{Health, Time};
 use crate::Options;
-use crate::time::clock::{SKEW_MAX, majority_offset};
+use crate::base::time::clock::{SKEW_MAX, majority_offset};
 
 /// The path of the peer port that has a member's [`Vote`].
 pub(crate) const WISHES_PATH: &str = "/members/archive";

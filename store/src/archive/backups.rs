@@ -13,8 +13,8 @@ use super::catalog::{Kind, Part, Timeline};
 use super::record::{Record, digest};
 use super::task::{Member, Target, detached};
 use super::{Time, envelope, integrity};
-use crate::backup;
-use crate::recovery::failed;
+use crate::offline::backup;
+use crate::offline::recovery::failed;
 
 /// The pause after a backup is a second, doubled for each failure in a row, up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(5 * 60);
@@ -66,7 +66,7 @@ impl Backups {
             // As with scheduled backups, young data does not wait for the interval.
             None => {
                 let data_age = between(record.backups.first().map_or(0, |it| it.running), record.backed_up).as_secs();
-                let is_early = age >= crate::backup::early::early_gap(newest.revision, newest.bytes, data_age);
+                let is_early = age >= crate::offline::backup::early::early_gap(newest.revision, newest.bytes, data_age);
                 newest.end < record.newest_end() || (is_early && member.host.status().revision != newest.revision)
             }
         };

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::host::Host;
-use crate::time::clock::JUMP_MIN;
+use crate::base::time::clock::JUMP_MIN;
 
 /// One boot of a writer's machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use fairlead_destination::Destination;
 
 use super::record::{Published, Record};
 use super::{Point, Range, Time, audit};
-use crate::time::clock::JUMP_MIN;
+use crate::base::time::clock::JUMP_MIN;
 
 pub(super) const TIMELINE_PREFIX: &str = "timeline-";
 

@@ -7,7 +7,7 @@ use fairlead_destination::Destination;
 use super::NamedPoint;
 use super::catalog::{TIMELINE_PREFIX, Timeline};
 use super::record::Published;
-use crate::jump::SHORT_REVISIONS_END;
+use crate::state::jump::SHORT_REVISIONS_END;
 
 /// Where a timeline ends.
 #[derive(Clone, Debug, Default)]

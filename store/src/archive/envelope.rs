@@ -13,8 +13,8 @@ use fairlead_etcdfile::bolt;
 use tempfile::{NamedTempFile, TempPath};
 
 use super::segment::damaged;
-use crate::disk;
-use crate::snapshot_file::{self, ZSTD_MAGIC};
+use crate::state::snapshot_file::{self, ZSTD_MAGIC};
+use crate::storage::disk;
 
 pub(super) const AGE_MAGIC: &[u8] = b"age-encryption.org/";
 /// The leader compresses every write, so speed counts more than size.
@@ -286,7 +286,7 @@ pub(super) mod tests {
             pack(recipients, &mut database, &mut File::create(&path).unwrap()).unwrap();
             let unpack = || unpack_backup(&path, "f", &keys, &mut || Ok(directory.path().to_owned()));
             assert!(unpack().unwrap().is_some());
-            let error = crate::simulated::with_full_disk(unpack).unwrap_err();
+            let error = crate::base::simulated::with_full_disk(unpack).unwrap_err();
             assert!(!is_damage(&error) && error.to_string().contains("it needs 4 MiB"), "{error}");
         }
     }

@@ -12,9 +12,11 @@ use tempfile::{NamedTempFile, TempPath};
 use super::catalog::Part;
 use super::envelope::{Keys, unpack_backup};
 use super::segment::{Segment, SegmentFile, damaged};
-use crate::migration::Progress;
-use crate::recovery::failed;
-use crate::{backup, disk, snapshot_file};
+use crate::offline::backup;
+use crate::offline::migration::Progress;
+use crate::offline::recovery::failed;
+use crate::state::snapshot_file;
+use crate::storage::disk;
 
 /// Segments are fetched at once up to this number and size.
 const FETCHED_MAX: usize = 32;

@@ -12,13 +12,15 @@ use tempfile::NamedTempFile;
 use super::agreement::{Vote, WISHES_PATH};
 use super::record::Owner;
 use super::{Time, restored};
-use crate::apply::{Answer, Proposal};
-use crate::data_dir::INCOMING_PREFIX;
-use crate::log::{self, Entry};
+use crate::base::simulated;
+use crate::base::time::clock::Clock;
+use crate::offline::migration;
 use crate::raft::{Feed, History, Trace};
 use crate::rpc::Context;
-use crate::time::clock::Clock;
-use crate::{member, migration, simulated};
+use crate::state::apply::{Answer, Proposal};
+use crate::state::data_dir::INCOMING_PREFIX;
+use crate::state::member;
+use crate::storage::log::{self, Entry};
 
 /// How long a segment waits for proof that it is current, and a member for another's response.
 const RESPONSE_MAX: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::host::Host;
 use super::record::Record;
-use crate::member::version;
+use crate::state::member::version;
 
 pub(super) struct Ledger {
     /// What `record` was decoded from.

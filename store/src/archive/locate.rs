@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::Time;
 use super::catalog::Timeline;
-use crate::time::clock::{JUMP_MIN, SKEW_MAX};
+use crate::base::time::clock::{JUMP_MIN, SKEW_MAX};
 
 /// The entries from the first index to before the second, among which the clock has passed a time. There may be none.
 pub(super) type Span = (u64, u64);

@@ -14,11 +14,13 @@ use tempfile::{NamedTempFile, TempDir};
 
 use super::point::Visit;
 use super::{Change, Extracted, Point};
-use crate::engine::Engine;
-use crate::migration::{self, Digest, Progress};
-use crate::mvcc::{self, Mvcc};
-use crate::recovery::failed;
-use crate::{backup, disk, raft, restore};
+use crate::offline::migration::{self, Digest, Progress};
+use crate::offline::recovery::failed;
+use crate::offline::{backup, restore};
+use crate::raft;
+use crate::state::mvcc::{self, Mvcc};
+use crate::storage::disk;
+use crate::storage::engine::Engine;
 
 /// An empty state that is deleted when this is dropped.
 pub(super) struct Scratch {
@@ -29,8 +31,8 @@ pub(super) struct Scratch {
 impl Scratch {
     pub(super) fn new(parent: &Path) -> io::Result<Scratch> {
         let directory = tempfile::tempdir_in(parent)?;
-        if crate::simulated::here() {
-            return Ok(Scratch { engine: Arc::new(crate::engine::mem::MemEngine::new()), directory });
+        if crate::base::simulated::here() {
+            return Ok(Scratch { engine: Arc::new(crate::storage::engine::mem::MemEngine::new()), directory });
         }
         Ok(Scratch {
             engine: raft::open_state(&directory.path().join("state"), restore::engine()).map_err(failed)?,

@@ -60,6 +60,6 @@ pub use restored::{hash_restored, note_earlier_timelines, note_keys, note_parent
 pub use retention::{hold, hold_reason, release};
 pub(crate) use task::{Archiver, detached};
 
+pub use crate::base::time::Time;
+pub use crate::offline::restore::SCRATCH_PREFIX;
 pub use crate::options::archive::Settings;
-pub use crate::restore::SCRATCH_PREFIX;
-pub use crate::time::Time;

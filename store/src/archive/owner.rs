@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::record::{Owner, Published};
 use super::task::Member;
-use crate::planted::{self, NamedBug};
+use crate::base::planted::{self, NamedBug};
 
 /// The longest time between two of a writer's reads of its published record.
 pub(super) const CHECK_MAX: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::Time;
 use super::catalog::TIMELINE_PREFIX;
-use crate::jump::STEP;
+use crate::state::jump::STEP;
 
 /// A place in a timeline's log: after all entries before `entry`, and after the first `request` requests of that one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,7 +47,7 @@ pub struct NamedPoint {
 }
 
 impl NamedPoint {
-    /// For [`crate::restore::Options::content_id`].
+    /// For [`crate::offline::restore::Options::content_id`].
     #[must_use]
     pub fn digest(&self) -> u32 {
         crc32c::crc32c(self.to_string().as_bytes())

@@ -19,13 +19,13 @@ use super::record::Published;
 use super::replay::{Replay, Replayed};
 use super::segment::is_damage;
 use super::{Change, Extracted, Keys, NamedPoint, Point, Position, Range, Time};
-use crate::apply::decode_header;
-use crate::apply::stamp::Stamp;
-use crate::migration::{self, Progress};
-use crate::planted::{self, NamedBug};
+use crate::base::planted::{self, NamedBug};
+use crate::base::time::clock::SKEW_MAX;
+use crate::offline::migration::{self, Progress};
+use crate::offline::recovery::failed;
 use crate::raft::offline::{Content, content};
-use crate::recovery::failed;
-use crate::time::clock::SKEW_MAX;
+use crate::state::apply::decode_header;
+use crate::state::apply::stamp::Stamp;
 
 /// The candidates that the error for a doubtful time lists.
 const CANDIDATES_MAX: usize = 10;
@@ -152,7 +152,7 @@ impl Archive {
                     if let Some(record) = &self.timelines[0].record {
                         origin.recipients.clone_from(&record.recipients);
                     }
-                    let mut batch = crate::engine::Batch::default();
+                    let mut batch = crate::storage::engine::Batch::default();
                     origin.save(&mut batch);
                     state.engine.write(batch).map_err(failed)?;
                     migration::export(&*state.engine.snapshot(), file)?;

@@ -10,18 +10,18 @@ use super::catalog::Part;
 use super::point::Visit;
 use super::segment::{Segment, damaged};
 use super::{Change, Point, Position, Time};
-use crate::apply::batches::Tracked;
-use crate::apply::stamp::{Stamp, commands_length};
-use crate::apply::{Applier, decode_header, encode_header, has_jump, offline_applier};
-use crate::engine::{Batch, Engine, Family};
-use crate::log::{Entry, LogId};
-use crate::meta;
-use crate::mvcc::{Jumps, Mvcc};
-use crate::planted::{self, NamedBug};
+use crate::base::planted::{self, NamedBug};
+use crate::offline::recovery::failed;
 use crate::raft::History;
 use crate::raft::offline::{Content, content};
-use crate::recovery::failed;
-use crate::watch::Kind;
+use crate::state::apply::batches::Tracked;
+use crate::state::apply::stamp::{Stamp, commands_length};
+use crate::state::apply::{Applier, decode_header, encode_header, has_jump, offline_applier};
+use crate::state::mvcc::{Jumps, Mvcc};
+use crate::state::watch::Kind;
+use crate::storage::engine::{Batch, Engine, Family};
+use crate::storage::log::{Entry, LogId};
+use crate::storage::meta;
 
 /// Bytes of entries that are applied in one batch.
 const GROUP_BYTES: usize = 256 << 10;
@@ -220,7 +220,8 @@ pub(crate) fn fuzz(data: &[u8]) {
     assert_eq!(open(packed.path(""), &packed, file).ok().as_ref(), Some(&segment));
     let position = Position { entry: 1 + u64::from(point & 15), request: u32::from(point >> 4 & 7) };
     let point = if *point < 128 { Point::Revision(2 + i64::from(*point)) } else { Point::Position(position) };
-    let (engine, mut visit): (Arc<dyn Engine>, _) = (Arc::new(crate::engine::mem::MemEngine::new()), |_| Ok(()));
+    let (engine, mut visit): (Arc<dyn Engine>, _) =
+        (Arc::new(crate::storage::engine::mem::MemEngine::new()), |_| Ok(()));
     let mut replay =
         Replay::new(&engine, &backup, point, (Time(0), Time(0)), &mut visit).expect("an empty state opens");
     drop(replay.segment("", &part, segment));
@@ -233,8 +234,8 @@ mod tests {
 
     use super::super::catalog::Kind;
     use super::*;
-    use crate::apply::{BatchId, Command};
-    use crate::engine::mem::MemEngine;
+    use crate::state::apply::{BatchId, Command};
+    use crate::storage::engine::mem::MemEngine;
 
     fn entry(index: u64, batch: u64, keys: &[&'static str]) -> Entry {
         let (id, mut payload) = (BatchId { member: 1, boot: 1, batch }, BytesMut::new());
@@ -272,7 +273,7 @@ mod tests {
 
     #[test]
     fn a_group_that_holds_too_much_ends_and_each_change_keeps_the_time_of_its_entry() {
-        let (metered, mut changes) = (Arc::new(crate::engine::metered::Metered::new()), Vec::new());
+        let (metered, mut changes) = (Arc::new(crate::storage::engine::metered::Metered::new()), Vec::new());
         let mut visit = |change: Change| {
             changes.push((change.revision, change.time));
             Ok(())

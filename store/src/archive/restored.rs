@@ -5,9 +5,10 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use super::{Keys, NamedPoint};
-use crate::mvcc::{self, Hashed, Mvcc};
-use crate::recovery::failed;
-use crate::{migration, raft, restore};
+use crate::offline::recovery::failed;
+use crate::offline::{migration, restore};
+use crate::raft;
+use crate::state::mvcc::{self, Hashed, Mvcc};
 
 /// Has the text of a [`NamedPoint`]. The first timeline names it as its parent, and inherits its keys.
 const PARENT: &str = "member/archive-parent";

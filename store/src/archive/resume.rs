@@ -16,8 +16,8 @@ use super::record::{Owner, Parent, Published, Record};
 use super::segment::{Header, SegmentFile, digest, is_damage};
 use super::task::{Member, detached};
 use super::{NamedPoint, Position, audit, owner};
-use crate::member::version;
-use crate::simulated;
+use crate::base::simulated;
+use crate::state::member::version;
 
 /// Damaged segments at the end of a timeline that are passed over.
 const DAMAGED_MAX: usize = 8;

@@ -16,11 +16,11 @@ use fairlead_destination::Destination;
 
 use super::catalog::Part;
 use super::envelope::{self, Keys};
-use crate::apply::HEADER_BYTES;
-use crate::apply::stamp::Stamp;
-use crate::formats;
-use crate::log::{Entry, LogId};
 use crate::raft::{History, Lineage};
+use crate::state::apply::HEADER_BYTES;
+use crate::state::apply::stamp::Stamp;
+use crate::state::formats;
+use crate::storage::log::{Entry, LogId};
 
 const MAGIC: &[u8; 16] = b"fairlead-changes";
 

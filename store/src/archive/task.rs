@@ -18,12 +18,12 @@ use super::host::{self, Host, Running};
 use super::metrics::Metrics;
 use super::writer::{Lasting, Writer};
 use super::{Health, key_checks, probe};
-use crate::config::Config;
-use crate::log::LogId;
+use crate::base::config::Config;
+use crate::base::simulated;
+use crate::base::time::clock::SKEW_MAX;
 use crate::raft::Feed;
 use crate::rpc::Context;
-use crate::simulated;
-use crate::time::clock::SKEW_MAX;
+use crate::storage::log::LogId;
 
 /// How often the log is read. The entries are then still in its cache.
 pub(super) const POLL: Duration = Duration::from_millis(100);
@@ -129,7 +129,8 @@ impl Archiver {
         let (metrics, interval) = (Metrics::register(ctx.metrics.registry())?, options.archive.interval);
         let Some(destination) = options.archive.destination.clone() else { return Ok(archiver) };
         if !options.archive.recipients.is_empty()
-            && let Err(error) = crate::migration::Origin::note_keys(&*feed.engine(), &options.archive.recipients)
+            && let Err(error) =
+                crate::offline::migration::Origin::note_keys(&*feed.engine(), &options.archive.recipients)
         {
             tracing::warn!(target: "archive", %error, "cannot note the keys for the first backups");
         }
@@ -147,7 +148,7 @@ impl Archiver {
             interval,
             backup_interval: options.backup.interval,
             wishes: Wishes::of(options),
-            flags_id: crate::data_dir::founder_ids(config).map(|ids| crate::member::cluster_id(&ids)),
+            flags_id: crate::state::data_dir::founder_ids(config).map(|ids| crate::state::member::cluster_id(&ids)),
             key_file: options.archive.key_file.clone().filter(|path| path.is_file()),
             metrics,
             health: Arc::clone(&archiver.health),

@@ -4,7 +4,7 @@ use tokio::time::Instant;
 
 use super::Time;
 use super::record::Break;
-use crate::time::clock::{JUMP_MIN, SKEW_MAX};
+use crate::base::time::clock::{JUMP_MIN, SKEW_MAX};
 
 #[derive(Clone, Copy, Debug)]
 struct Reading {

@@ -1,10 +1,10 @@
-//! Settings beyond [`Config`](crate::config::Config), by feature.
+//! Settings beyond [`Config`](crate::base::config::Config), by feature.
 
 pub(crate) mod archive;
 pub(crate) mod backup;
 pub(crate) mod http;
 
-use crate::{auth, fence, member};
+use crate::state::{auth, fence, member};
 
 /// Settings for [`Store::build_with`](crate::Store::build_with). The defaults are etcd's.
 #[derive(Clone, Debug, Default)]

@@ -14,10 +14,10 @@ use super::leadership::Leadership;
 use super::storage::lineage::Lineage;
 use super::storage::state_dir::StateDir;
 use super::storage::{Replica, lineage};
-use crate::apply::decode_header;
-use crate::apply::stamp::Stamp;
-use crate::log::{self, Entry, Log, LogId};
-use crate::meta;
+use crate::state::apply::decode_header;
+use crate::state::apply::stamp::Stamp;
+use crate::storage::log::{self, Entry, Log, LogId};
+use crate::storage::meta;
 
 /// A lineage, and the entry that it reaches.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl Feed {
         self.replica.archiving.is_enabled.store(has_changes, Relaxed);
     }
 
-    pub(crate) fn engine(&self) -> Arc<dyn crate::engine::Engine> {
+    pub(crate) fn engine(&self) -> Arc<dyn crate::storage::engine::Engine> {
         self.state.engine()
     }
 
@@ -96,7 +96,7 @@ impl Feed {
     }
 
     /// The clock of the stamps.
-    pub(crate) fn clock(&self) -> &crate::time::clock::Clock {
+    pub(crate) fn clock(&self) -> &crate::base::time::clock::Clock {
         &self.replica.archiving.clock
     }
 
@@ -110,7 +110,7 @@ impl Feed {
         let engine = self.state.engine();
         let state = engine.snapshot();
         let end = meta::applied(&*state).map_err(io::Error::other)?.map_or(0, |(_, index)| index + 1);
-        Ok((end, crate::mvcc::revision_of(&*state).map_err(io::Error::other)?))
+        Ok((end, crate::state::mvcc::revision_of(&*state).map_err(io::Error::other)?))
     }
 
     /// As [`Log::read`].

@@ -26,9 +26,9 @@ use super::peers::{Contacts, Factory, Identity, Incarnations, Peers};
 use super::storage::snapshot::Exporter;
 use super::storage::suite_test::{Builder, Storage};
 use crate::Store;
-use crate::config::{self, InitialCluster, Url};
-use crate::data_dir::initial_ids;
-use crate::member::cluster_id;
+use crate::base::config::{self, InitialCluster, Url};
+use crate::state::data_dir::initial_ids;
+use crate::state::member::cluster_id;
 
 const ELECTION: Duration = Duration::from_millis(500);
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -25,11 +25,11 @@ use super::reads::Reads;
 use super::storage::Replica;
 use super::storage::receiving::Inbox;
 use super::writes::Writes;
-use crate::apply::{Applied, Command, Proposal, Reply};
-use crate::lease;
-use crate::log::LogId;
-use crate::member::Step;
-use crate::member::rules::Links;
+use crate::state::apply::{Applied, Command, Proposal, Reply};
+use crate::state::lease;
+use crate::state::member::Step;
+use crate::state::member::rules::Links;
+use crate::storage::log::LogId;
 
 /// One member of the group.
 pub struct Node {

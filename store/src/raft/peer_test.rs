@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::base::types::{AppendError, AppendResult, LogId, Vote, VoteResponse};
 use super::base::wire;
-use crate::config::{self, InitialCluster, Url};
+use crate::base::config::{self, InitialCluster, Url};
 use crate::{Error, Store};
 
 const ELECTION: Duration = Duration::from_millis(500);

@@ -34,18 +34,19 @@ use super::storage::voting::Voting;
 use super::storage::watchdog::{self, End};
 use super::storage::{Replica, force};
 use super::writes::{Writes, proposer, upgrade};
-use crate::apply::{Applier, Tables};
-use crate::auth::Auth;
-use crate::config::Config;
-use crate::disk::Reserve;
-use crate::engine::Family;
-use crate::lease::ageing::Periods;
-use crate::log::{self, Log};
-use crate::member::Members;
-use crate::metrics::Metrics;
-use crate::mvcc::{Mvcc, Writer};
-use crate::watch::Hub;
-use crate::{meta, simulated};
+use crate::base::config::Config;
+use crate::base::metrics::Metrics;
+use crate::base::simulated;
+use crate::state::apply::{Applier, Tables};
+use crate::state::auth::Auth;
+use crate::state::lease::ageing::Periods;
+use crate::state::member::Members;
+use crate::state::mvcc::{Mvcc, Writer};
+use crate::state::watch::Hub;
+use crate::storage::disk::Reserve;
+use crate::storage::engine::Family;
+use crate::storage::log::{self, Log};
+use crate::storage::meta;
 
 /// The largest peer message: the largest entry, the smaller ones that are read with it, and their framing. It depends on no
 /// flag, so that a member accepts whatever another one has put into the log.
@@ -86,7 +87,7 @@ pub async fn open(log: Log, state: PathBuf, engine: super::storage::state_dir::O
 pub fn open_state(
     folder: &std::path::Path,
     engine: super::storage::state_dir::OpenEngine,
-) -> Result<Arc<dyn crate::engine::Engine>, Error> {
+) -> Result<Arc<dyn crate::storage::engine::Engine>, Error> {
     let state = StateDir::open(folder, engine).map_err(|error| Error::State(with_cause(&error)))?;
     Ok(state.engine())
 }
@@ -110,7 +111,7 @@ fn with_cause(error: &dyn std::error::Error) -> String {
 impl Opened {
     /// The engine of the current state.
     #[must_use]
-    pub fn engine(&self) -> Arc<dyn crate::engine::Engine> {
+    pub fn engine(&self) -> Arc<dyn crate::storage::engine::Engine> {
         self.state.engine()
     }
 
@@ -212,7 +213,7 @@ pub(crate) async fn start_with(
     let observed = Arc::new(Observed::new(vote.map_err(|error| Error::Raft(error.to_string()))?));
     observed.committing(opened.log.state().committed.map(super::storage::log_store::from_log));
     let names: BTreeMap<u64, String> =
-        crate::data_dir::initial_ids(config).into_iter().map(|(name, id, _)| (id, name)).collect();
+        crate::state::data_dir::initial_ids(config).into_iter().map(|(name, id, _)| (id, name)).collect();
     let Rooms { mvcc, writer, tables, hub, metrics } = rooms;
     let contacts = peers::Contacts::new(member, metrics.network.clone());
     let peers = Peers::new(identity, incarnations.clone(), dial, contacts, MESSAGE_BYTES_MAX).with_dials(dials);
@@ -311,7 +312,7 @@ pub(crate) async fn start_with(
 
 /// Whether a member has yet to move from etcd, or to catch up after that. A snapshot for it could stop writes for minutes.
 fn is_moving(config: &Config, members: Members, incarnations: Incarnations) -> Hold {
-    let is_imported = crate::data_dir::is_present(&config.data_dir.join("member.etcd"));
+    let is_imported = crate::state::data_dir::is_present(&config.data_dir.join("member.etcd"));
     Box::new(move || is_imported && members.roster().seats.keys().any(|id| incarnations.of(*id).is_none()))
 }
 

@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::Context;
 use super::status::{NO_SPACE, REQUEST_TOO_LARGE};
-use crate::apply::Command;
+use crate::state::apply::Command;
 
 /// The longest command that fits in the proposer's queue of 64 MiB, whatever `--max-request-bytes` is.
 const COMMAND_BYTES_MAX: usize = (64 << 20) - 5;

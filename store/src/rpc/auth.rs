@@ -11,9 +11,9 @@ use tonic::{Request, Response, Status};
 
 use super::Context;
 use super::status::REQUEST_TOO_LARGE;
-use crate::apply::{Answer, Proposal, Reply};
-use crate::auth::{self, Access, Change, Grant, Identity, Operation, State};
 use crate::raft::Trace;
+use crate::state::apply::{Answer, Proposal, Reply};
+use crate::state::auth::{self, Access, Change, Grant, Identity, Operation, State};
 
 /// The longest name of a user or role: the longest key of bbolt, in which etcd's snapshots store it.
 const NAME_BYTES_MAX: usize = 32_768;

@@ -5,7 +5,7 @@
 use tonic::Status;
 
 use super::Context;
-use crate::auth::Credentials;
+use crate::state::auth::Credentials;
 
 /// What the layer requires of a caller while auth is on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

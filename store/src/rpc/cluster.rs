@@ -12,9 +12,9 @@ use tonic::{Request, Response, Status};
 
 pub(super) use self::change::{node, require_version};
 use super::Context;
-use crate::config::Url;
-use crate::member::Seat;
-use crate::member::rules::Request as Wanted;
+use crate::base::config::Url;
+use crate::state::member::Seat;
+use crate::state::member::rules::Request as Wanted;
 
 /// Peer URLs of one member.
 const PEER_URLS_MAX: usize = 32;

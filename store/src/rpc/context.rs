@@ -23,17 +23,17 @@ use super::leaderless::LeaderWait;
 use super::snapshot_stream::Snapshots;
 use super::status::STOPPED;
 use crate::Options;
-use crate::alarm::Alarms;
-use crate::apply::Tables;
-use crate::auth::{self, Access, Auth, Credentials};
-use crate::disk::Reserve;
-use crate::member::Members;
-use crate::metrics::Metrics;
-use crate::mvcc::{Mvcc, Ranged, View};
-use crate::quota::Quota;
+use crate::base::metrics::Metrics;
+use crate::base::simulated;
 use crate::raft::{CommandsOnly, Consensus, Handle, Replicate};
-use crate::simulated;
-use crate::watch::Hub;
+use crate::state::alarm::Alarms;
+use crate::state::apply::Tables;
+use crate::state::auth::{self, Access, Auth, Credentials};
+use crate::state::member::Members;
+use crate::state::mvcc::{Mvcc, Ranged, View};
+use crate::state::quota::Quota;
+use crate::state::watch::Hub;
+use crate::storage::disk::Reserve;
 
 /// How long after its start a member holds serializable reads until it has caught up.
 const RECOVERY_WAIT_MAX: Duration = Duration::from_secs(5);

@@ -17,9 +17,10 @@ use pb::alarm_request::AlarmAction;
 use tokio::sync::watch;
 
 use super::Context;
-use crate::apply::Command;
-use crate::planted::{self, NamedBug};
-use crate::{disk, simulated};
+use crate::base::planted::{self, NamedBug};
+use crate::base::simulated;
+use crate::state::apply::Command;
+use crate::storage::disk;
 
 /// Exists in the member's directory while its alarm may be active because of the disk. Empty, so it needs no free block.
 const MARKER: &str = "DISK_ALARM";
@@ -27,7 +28,7 @@ const MARKER: &str = "DISK_ALARM";
 /// How long a proposal that failed waits for another leader before it is tried again.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// Runs until the context's shutdown. Somebody else asks the disk ([`crate::disk::run`]).
+/// Runs until the context's shutdown. Somebody else asks the disk ([`crate::storage::disk::run`]).
 pub async fn run(ctx: Context) {
     run_in(ctx, None).await;
 }
@@ -162,10 +163,10 @@ async fn set(ctx: &Context, raise: bool) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::Reserve;
-    use crate::quota::Quota;
     use crate::raft::Unserved;
     use crate::rpc::testing::{MEMBER, context_with, settle};
+    use crate::state::quota::Quota;
+    use crate::storage::disk::Reserve;
 
     const NOSPACE: pb::AlarmType = pb::AlarmType::Nospace;
 

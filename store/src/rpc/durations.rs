@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use prometheus::{Histogram, HistogramVec};
 
-use crate::metrics::Metrics;
+use crate::base::metrics::Metrics;
 
 /// Handles of the histograms. A series is created by its first observation.
 pub(super) struct Durations {

@@ -5,8 +5,10 @@ use std::io;
 use std::sync::Arc;
 
 use super::{Snapshots, StreamBackup};
+use crate::offline::migration;
 use crate::raft::Exporter;
-use crate::{engine, migration, snapshot_file};
+use crate::state::snapshot_file;
+use crate::storage::engine;
 
 impl Snapshots for Exporter {
     fn create(&self) -> io::Result<File> {

@@ -15,10 +15,10 @@ use tonic::{Code, Status};
 use super::Context;
 use super::authorize::{Gate, Rule};
 use super::status::{Known, STOPPED};
-use crate::apply::Proposal;
-use crate::fence::{self, Fence, Report};
+use crate::base::simulated;
 use crate::raft::{Trace, Unserved};
-use crate::simulated;
+use crate::state::apply::Proposal;
+use crate::state::fence::{self, Fence, Report};
 
 /// Unavailable is the code after which etcd's clients repeat a read, and open a watch or a keep-alive stream again.
 pub(super) const FENCED: Known = Known { code: Code::Unavailable, text: fence::MESSAGE };

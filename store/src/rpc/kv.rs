@@ -22,10 +22,10 @@ use super::phases::{Phase, Phases};
 use super::range_stream::{self, Chunks};
 use super::status::{NOT_SUPPORTED_FOR_LEARNER, STOPPED};
 use super::{Context, spliced, validate};
-use crate::apply::{Applied, Command, Outcome};
-use crate::mvcc::{Ranged, Spliced};
-use crate::quota;
 use crate::raft::Trace;
+use crate::state::apply::{Applied, Command, Outcome};
+use crate::state::mvcc::{Ranged, Spliced};
+use crate::state::quota;
 
 /// The end of a read.
 type Ended = oneshot::Receiver<Result<(), ()>>;
@@ -329,7 +329,7 @@ impl Kv for KvService {
 }
 
 fn whole(response: pb::TxnResponse, effect: &str) -> Result<pb::TxnResponse, Status> {
-    if !crate::mvcc::is_cut(&response) {
+    if !crate::state::mvcc::is_cut(&response) {
         return Ok(response);
     }
     Err(Status::resource_exhausted(format!(

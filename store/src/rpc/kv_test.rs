@@ -177,7 +177,7 @@ async fn a_request_above_its_limit_is_refused_before_it_is_proposed() {
 
 #[tokio::test]
 async fn above_the_quota_the_alarm_is_raised_and_only_growth_is_refused() {
-    let (ctx, single) = context_with(|parts| parts.quota = crate::quota::Quota::from_flag(21_500));
+    let (ctx, single) = context_with(|parts| parts.quota = crate::state::quota::Quota::from_flag(21_500));
     let kv = KvService::new(ctx.clone());
     let text = "etcdserver: mvcc: database space exceeded";
     kv.put(Request::new(put("k", &"v".repeat(300)))).await.unwrap();

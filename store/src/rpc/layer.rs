@@ -25,8 +25,8 @@ use super::authorize::{self, Gate};
 use super::body::{Answered, Asked, code_in};
 use super::status::{DEADLINE_EXCEEDED, INVALID_CLIENT_API_VERSION, NO_LEADER, NOT_SUPPORTED_FOR_LEARNER};
 use super::{deadline, gzip, joining, spliced};
-use crate::metrics::{Method, MethodMetrics, Shape};
-use crate::net::{Connection, Remote};
+use crate::base::metrics::{Method, MethodMetrics, Shape};
+use crate::base::net::{Connection, Remote};
 
 /// Client versions that are counted by name; those of more clients are counted together.
 const CLIENT_VERSIONS_MAX: usize = 64;
@@ -342,7 +342,7 @@ pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
 /// What Go's gRPC library says of a path that is not served.
 pub(super) fn unknown_method(path: &str) -> Response<Body> {
     let (service, method) = path.trim_start_matches('/').rsplit_once('/').unwrap_or((path, ""));
-    let known = crate::metrics::METHODS.iter().any(|known| known.service == service);
+    let known = crate::base::metrics::METHODS.iter().any(|known| known.service == service);
     let text = if known {
         format!("unknown method {method} for service {service}")
     } else {

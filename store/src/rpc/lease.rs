@@ -21,10 +21,10 @@ use super::kv::mismatched;
 use super::leaderless::leaderless;
 use super::phases::{Phase, Phases};
 use super::status::{LEASE_TTL_TOO_LARGE, NO_LEADER, STOPPED};
-use crate::apply::{Command, Outcome, Refusal};
-use crate::auth::{self, Access};
-use crate::lease::TTL_MAX;
-use crate::quota;
+use crate::state::apply::{Command, Outcome, Refusal};
+use crate::state::auth::{self, Access};
+use crate::state::lease::TTL_MAX;
+use crate::state::quota;
 
 /// Renewals of one stream in flight at once.
 const RENEWALS_AT_ONCE_MAX: usize = 128;

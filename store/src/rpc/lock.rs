@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status};
 use super::kv::mismatched;
 use super::queue::{self, Waiter};
 use super::{Context, validate};
-use crate::apply::{Command, Outcome};
+use crate::state::apply::{Command, Outcome};
 
 /// The service.
 #[derive(Clone)]

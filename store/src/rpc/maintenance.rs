@@ -20,9 +20,9 @@ use tonic::{Request, Response, Status};
 use super::kv::mismatched;
 use super::status::{NO_LEADER, NOT_LEADER};
 use super::{Context, SERVER_VERSION, snapshot_stream};
-use crate::apply::{Command, Outcome};
-use crate::mvcc;
 use crate::raft::MemberId;
+use crate::state::apply::{Command, Outcome};
+use crate::state::mvcc;
 
 /// The service.
 #[derive(Clone)]
@@ -76,7 +76,7 @@ impl Maintenance for MaintenanceService {
         let ctx = &self.ctx;
         let (raft, sizes) = (ctx.consensus.status(), ctx.mvcc.sizes());
         let no_leader = raft.leader.is_none().then(|| NO_LEADER.text.to_owned());
-        let fenced = ctx.members.fence().is_set().then(|| crate::fence::MESSAGE.to_owned());
+        let fenced = ctx.members.fence().is_set().then(|| crate::state::fence::MESSAGE.to_owned());
         let alarms = ctx.active_alarms().into_iter().map(|alarm| {
             let name = pb::AlarmType::try_from(alarm.alarm).map_or("UNKNOWN", |alarm| alarm.as_str_name());
             format!("memberID:{} alarm:{name}", alarm.member_id)
@@ -148,7 +148,7 @@ impl Maintenance for MaintenanceService {
         })?;
         let ctx = self.ctx.for_caller(&request).lasting();
         let blobs = snapshot_stream::open(&self.ctx, permit, format).await?;
-        let mut response = Response::new(ctx.while_permitted(blobs, crate::auth::Access::administer).boxed());
+        let mut response = Response::new(ctx.while_permitted(blobs, crate::state::auth::Access::administer).boxed());
         if let Some(name) = request.metadata().get(snapshot_stream::FORMAT_KEY) {
             response.metadata_mut().insert(snapshot_stream::FORMAT_KEY, name.clone());
         }

@@ -64,7 +64,7 @@ pub use snapshot_stream::{Snapshots, StreamBackup};
 pub use watch::WatchService;
 
 // A released path.
-pub use crate::http::client::routes;
+pub use crate::server::http::client::routes;
 
 /// The version that the services report: the contract's level.
 pub const SERVER_VERSION: &str = "3.7.1";

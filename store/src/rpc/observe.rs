@@ -16,7 +16,7 @@ use tonic::Status;
 
 use super::{Context, queue};
 
-use crate::watch::{Filters, KeyRange, Output, Stream};
+use crate::state::watch::{Filters, KeyRange, Output, Stream};
 
 /// One observer.
 pub(super) struct Observing {

@@ -20,10 +20,10 @@ use tonic::{Code, Status};
 use super::Context;
 use super::kv::mismatched;
 use super::status::STOPPED;
-use crate::apply::{Command, Outcome};
-use crate::quota;
 use crate::raft::Trace;
-use crate::watch::{Delivery, Filters, KeyRange, Output, Spec, Stream};
+use crate::state::apply::{Command, Outcome};
+use crate::state::quota;
+use crate::state::watch::{Delivery, Filters, KeyRange, Output, Spec, Stream};
 pub(super) use waiter::Waiter;
 
 /// TTL of the lease that is granted to a caller without one, in seconds: etcd's default for a session. Nobody renews it.

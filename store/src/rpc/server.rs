@@ -25,7 +25,7 @@ use super::{
     AuthService, ClusterService, Context, ElectionService, HealthService, KvService, LeaseService, LockService,
     MaintenanceService, WatchService,
 };
-use crate::net::Shortcut;
+use crate::base::net::Shortcut;
 
 /// gRPC alone, for a client port whose HTTP is elsewhere (`--listen-client-http-urls`).
 pub fn services(ctx: &Context) -> Router {

@@ -19,7 +19,8 @@ use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use super::Context;
-use crate::{simulated, snapshot_file};
+use crate::base::simulated;
+use crate::state::snapshot_file;
 
 /// Backups that a member streams at once. Each has a thread, and up to 64 MiB to sort keys.
 pub(super) const STREAMS_MAX: usize = 16;

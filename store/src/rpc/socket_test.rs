@@ -12,8 +12,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::testing::context;
 use super::{Context, routes};
-use crate::config::{Config, Url};
-use crate::net::{self, Listener, Options};
+use crate::base::config::{Config, Url};
+use crate::base::net::{self, Listener, Options};
 
 const REQUESTS: usize = 20_000;
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";

@@ -22,7 +22,7 @@ use prost::Message;
 use tokio::sync::mpsc;
 use tonic::{Response, Status};
 
-use crate::mvcc;
+use crate::state::mvcc;
 
 /// Bytes of a message's head: its flag and its length.
 const HEAD_BYTES: usize = 5;

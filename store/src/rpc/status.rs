@@ -6,9 +6,9 @@
 
 use tonic::{Code, Status};
 
-use crate::apply::Refusal;
 use crate::raft::Unserved;
-use crate::{auth, mvcc};
+use crate::state::apply::Refusal;
+use crate::state::{auth, mvcc};
 
 /// A refusal with a fixed code and text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

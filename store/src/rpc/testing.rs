@@ -16,16 +16,16 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{Context, Leases, Limits, Parts, Snapshots};
-use crate::alarm::Alarms;
-use crate::apply::{Applied, Command, Outcome, Refusal};
-use crate::disk::Reserve;
-use crate::engine::mem::MemEngine;
-use crate::member::Members;
-use crate::metrics::Metrics;
-use crate::mvcc::{self, Mvcc, Writer};
-use crate::quota::Quota;
+use crate::base::metrics::Metrics;
 use crate::raft::{Consensus, LeaseTime, MemberId, RaftStatus, Unserved};
-use crate::watch::{self as watch_room, Hub, RevisionEvents, Source, SourceError};
+use crate::state::alarm::Alarms;
+use crate::state::apply::{Applied, Command, Outcome, Refusal};
+use crate::state::member::Members;
+use crate::state::mvcc::{self, Mvcc, Writer};
+use crate::state::quota::Quota;
+use crate::state::watch::{self as watch_room, Hub, RevisionEvents, Source, SourceError};
+use crate::storage::disk::Reserve;
+use crate::storage::engine::mem::MemEngine;
 
 /// This member, in all tests.
 pub(crate) const MEMBER: u64 = 0xa1;

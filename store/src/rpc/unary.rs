@@ -19,7 +19,7 @@ use tower::Service;
 
 use super::status::TOO_MANY_OPS;
 use super::{Context, KvService, MaintenanceService};
-use crate::command::txn;
+use crate::state::command::txn;
 
 type HttpResponse = http::Response<tonic::body::Body>;
 type Responding = BoxFuture<'static, Result<HttpResponse, Infallible>>;

@@ -30,9 +30,9 @@ use super::Context;
 use super::fitness::TRY_ANOTHER_MEMBER;
 use super::leaderless::leaderless;
 use super::status::{NO_LEADER, STOPPED, WATCH_CANCELED};
-use crate::auth::{Credentials, Identity};
-use crate::planted::{self, Bug};
-use crate::watch::{Filters, KeyRange, Output, Refused, Spec, Stream};
+use crate::base::planted::{self, Bug};
+use crate::state::auth::{Credentials, Identity};
+use crate::state::watch::{Filters, KeyRange, Output, Refused, Spec, Stream};
 
 /// The id of responses that belong to no watcher.
 const NO_WATCH_ID: i64 = -1;

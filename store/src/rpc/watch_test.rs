@@ -8,8 +8,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::*;
-use crate::apply::Command;
 use crate::rpc::testing::{context, context_with};
+use crate::state::apply::Command;
 
 struct Client {
     ctx: Context,

@@ -8,10 +8,10 @@ use tonic::Status;
 
 use super::fence::FENCED;
 use super::{Context, admission};
-use crate::apply::{Answer, Applied, Command, Proposal, Reply, fence};
-use crate::auth::{self, Identity};
-use crate::member::version;
 use crate::raft::Trace;
+use crate::state::apply::{Answer, Applied, Command, Proposal, Reply, fence};
+use crate::state::auth::{self, Identity};
+use crate::state::member::version;
 
 /// Between two looks at the cluster version.
 const VERSION_POLL: Duration = Duration::from_millis(20);

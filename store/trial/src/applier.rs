@@ -7,7 +7,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use fairlead_store::log::{self, Log, LogId};
+use fairlead_store::storage::log::{self, Log, LogId};
 
 use crate::compare::Touched;
 use crate::directory::absent;

@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use fairlead_etcdfile::raftpb;
-use fairlead_store::log::{self, Log, LogId, RealDisk};
+use fairlead_store::storage::log::{self, Log, LogId, RealDisk};
 use prost::Message as _;
 use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 

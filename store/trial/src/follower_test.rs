@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use fairlead_store::log::MemDisk;
+use fairlead_store::storage::log::MemDisk;
 
 use super::*;
 use crate::shared::testing::{self, LEADER, ME};

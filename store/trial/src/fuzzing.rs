@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use fairlead_etcdfile::raftpb::Entry;
-use fairlead_store::log::LogId;
+use fairlead_store::storage::log::LogId;
 
 use crate::raft::{Durable, Raft, Write};
 use crate::wire::{self, Decoder, Message};

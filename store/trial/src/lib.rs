@@ -33,7 +33,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_etcd_client::Client;
-use fairlead_store::config::{Tls, Url};
+use fairlead_store::base::config::{Tls, Url};
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 

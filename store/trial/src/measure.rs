@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fairlead_http::{BoxError, Stream};
-use fairlead_store::config::Url;
+use fairlead_store::base::config::Url;
 use tokio::net::TcpStream;
 
 use crate::Settings;

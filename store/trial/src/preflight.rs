@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use fairlead_errors::chain;
 use fairlead_etcd_client::pb::alarm_request::AlarmAction;
 use fairlead_etcd_client::{kv, pb};
-use fairlead_store::config::Url;
+use fairlead_store::base::config::Url;
 
 use crate::Settings;
 use crate::cluster::{Etcd, Member, Version, count};

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use fairlead_etcdfile::raftpb::{ConfChange, ENTRY_CONF_CHANGE, Entry};
-use fairlead_store::log::LogId;
+use fairlead_store::storage::log::LogId;
 use prost::Message as _;
 
 use crate::wire::{self, Message, Snapshot};

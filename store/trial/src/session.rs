@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_errors::chain;
-use fairlead_store::config::Url;
-use fairlead_store::net::{Connector, Listener, tls};
+use fairlead_store::base::config::Url;
+use fairlead_store::base::net::{Connector, Listener, tls};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio::time::{sleep, timeout};

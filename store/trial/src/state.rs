@@ -10,8 +10,8 @@ use fairlead_etcd_client::pb;
 use fairlead_etcdfile::raftpb::Entry;
 use fairlead_etcdfile::wal::Position;
 use fairlead_proto::served::etcdserverpb as served;
-use fairlead_store::log::LogId;
-use fairlead_store::migration::{RaftSnapshot, Replica};
+use fairlead_store::offline::migration::{RaftSnapshot, Replica};
+use fairlead_store::storage::log::LogId;
 use prost::Message as _;
 
 use crate::cluster::Version;

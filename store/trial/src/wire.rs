@@ -5,7 +5,7 @@
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use fairlead_etcdfile::raftpb::Entry;
-use fairlead_store::log::LogId;
+use fairlead_store::storage::log::LogId;
 use prost::Message as _;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 

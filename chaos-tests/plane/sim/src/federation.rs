@@ -87,7 +87,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<u8> {
     let name = arguments.scenario.as_deref().unwrap_or_default();
     let play = if name == EDITS { play_edits } else { play };
     let history = simulate(seed, async move |system| {
-        fairlead_store::simulated::this_thread(seed);
+        fairlead_store::base::simulated::this_thread(seed);
         play(&Simulated { system, port: Cell::new(6443) }, seed, &files).await
     })?;
     let path = arguments.out.join(format!("{name}-simulated-{seed}.jsonl"));

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use fairlead_errors::chain;
-use fairlead_store::config::{Config, InitialCluster, Url};
-use fairlead_store::engine::mem::MemEngine;
-use fairlead_store::engine::{self, Engine};
-use fairlead_store::log::{self, Disk, MemDisk};
+use fairlead_store::base::config::{Config, InitialCluster, Url};
+use fairlead_store::storage::engine::mem::MemEngine;
+use fairlead_store::storage::engine::{self, Engine};
+use fairlead_store::storage::log::{self, Disk, MemDisk};
 use fairlead_store::{Seams, Store};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;

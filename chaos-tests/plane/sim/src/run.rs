@@ -28,7 +28,7 @@ pub(crate) fn run(plan: Plan, arguments: &Arguments) -> anyhow::Result<u8> {
 
     let (files, shared) = (directory.path().to_owned(), Arc::clone(&recorder));
     let played = simulate(seed, async move |system| {
-        fairlead_store::simulated::this_thread(seed);
+        fairlead_store::base::simulated::this_thread(seed);
         play(&plan, system, &files, shared).await
     });
     if let Err(error) = played.unwrap_or_else(|error| Err(error.into())) {

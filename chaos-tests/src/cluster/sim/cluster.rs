@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use fairlead_store::config::{self, InitialCluster, Url};
+use fairlead_store::base::config::{self, InitialCluster, Url};
 use futures::future::try_join_all;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
-use fairlead_store::engine::mem::MemEngine;
-use fairlead_store::engine::{Batch, Engine, Error, Family, Op, SharedSnapshot, Snapshot, schema};
+use fairlead_store::storage::engine::mem::MemEngine;
+use fairlead_store::storage::engine::{Batch, Engine, Error, Family, Op, SharedSnapshot, Snapshot, schema};
 use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::sync::watch;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use fairlead_store::log::{self, Disk, MemDisk};
-use fairlead_store::net::Network;
+use fairlead_store::base::net::Network;
+use fairlead_store::storage::log::{self, Disk, MemDisk};
 use fairlead_store::{OpenDisk, Seams};
 use rand::rngs::StdRng;
 

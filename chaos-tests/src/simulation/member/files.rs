@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use anyhow::Context as _;
-use fairlead_store::log::disk::BLOCK_BYTES;
-use fairlead_store::log::{Disk as _, MemDisk};
+use fairlead_store::storage::log::disk::BLOCK_BYTES;
+use fairlead_store::storage::log::{Disk as _, MemDisk};
 
 use super::Member;
 use crate::operate::hosts::{copy_directory, if_found, list_files, swap_directory, write_file};

@@ -105,7 +105,7 @@ pub(super) fn holds_unless(bug: &str, configure: fn(&mut Config), holds: fn(&mut
     simulate_with(configure, &|cluster| assert!(holds(cluster), "the store behaves like {bug}"));
     #[cfg(feature = "planted")]
     simulate_with(configure, &|cluster| {
-        use fairlead_store::planted::{AnyBug, any_on_this_thread};
+        use fairlead_store::base::planted::{AnyBug, any_on_this_thread};
         any_on_this_thread(Some(AnyBug::all().find(|(name, _)| *name == bug).expect("the bug exists").1));
         assert!(!holds(cluster), "{bug} is not found");
     });

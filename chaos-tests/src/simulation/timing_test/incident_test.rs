@@ -1,6 +1,6 @@
 //! Time bounds under incidents, at the default timeouts.
 
-use fairlead_store::simulated::set_sync_delay;
+use fairlead_store::base::simulated::set_sync_delay;
 
 use super::*;
 

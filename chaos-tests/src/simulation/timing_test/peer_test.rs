@@ -1,6 +1,6 @@
 //! Peers that stop reading or sending, and what that may cost the others.
 
-use fairlead_store::log::Disk as _;
+use fairlead_store::storage::log::Disk as _;
 
 use super::failover_test::holds_unless;
 use super::*;
@@ -114,7 +114,7 @@ fn log_stays_within_its_limit_although_a_follower_has_stopped_reading() {
 #[cfg(feature = "planted")]
 #[test]
 fn former_leader_whose_core_stands_still_is_unready_and_exits() {
-    use fairlead_store::planted::{NamedBug, any_on_this_thread};
+    use fairlead_store::base::planted::{NamedBug, any_on_this_thread};
     const UNREADY_AFTER: u64 = 5 * ELECTION_TIMEOUT;
     simulate_with(short_log, &|cluster| {
         any_on_this_thread(Some(NamedBug::AppendsAtPeersPace.into()));

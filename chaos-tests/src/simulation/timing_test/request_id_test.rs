@@ -99,7 +99,7 @@ fn writes_with_request_ids_apply_once_when_their_first_attempt_is_late() {
 #[cfg(feature = "planted")]
 #[test]
 fn a_store_that_forgets_request_ids_applies_a_write_twice() {
-    use fairlead_store::planted::{NamedBug, any_on_this_thread};
+    use fairlead_store::base::planted::{NamedBug, any_on_this_thread};
     simulate(|cluster| {
         any_on_this_thread(Some(NamedBug::RequestIdForgotten.into()));
         // Not every kill falls between a write's replication and its response.

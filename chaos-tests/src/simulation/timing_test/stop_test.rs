@@ -3,7 +3,7 @@
 use std::io;
 
 use fairlead_etcd_client::{Channel, Error, Options};
-use fairlead_store::simulated::set_sync_delay;
+use fairlead_store::base::simulated::set_sync_delay;
 use http::{HeaderValue, Request};
 use tonic::body::Body;
 use tower::ServiceExt as _;
@@ -123,7 +123,7 @@ fn handover_with_slow_syncs_fails_no_read_at_the_other_members() {
 #[cfg(feature = "planted")]
 #[test]
 fn stop_without_drain_fails_requests() {
-    use fairlead_store::planted::{NamedBug, any_on_this_thread};
+    use fairlead_store::base::planted::{NamedBug, any_on_this_thread};
     simulate(|cluster| {
         any_on_this_thread(Some(NamedBug::StopWithoutDrain.into()));
         assert_ne!(rolling_restart(cluster), [""; 0]);

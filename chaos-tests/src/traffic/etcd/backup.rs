@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use fairlead_etcd_client::{Channel, ConnectOptions, Error};
 use fairlead_proto::etcd::etcdserverpb as pb;
-use fairlead_store::snapshot_file;
+use fairlead_store::state::snapshot_file;
 use pb::kv_client::KvClient;
 use pb::lease_client::LeaseClient;
 use pb::maintenance_client::MaintenanceClient;

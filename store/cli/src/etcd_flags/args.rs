@@ -7,7 +7,7 @@ use std::ffi::OsString;
 
 use fairlead_gocompat::flag::{self, Args, Syntax};
 use fairlead_gocompat::nearest;
-use fairlead_store::config::Invalid;
+use fairlead_store::base::config::Invalid;
 
 use super::settings::{Origin, Settings};
 use super::table;

@@ -1,6 +1,6 @@
 //! Values for which etcd uses the default, so that a deployment may have them without anyone having noticed.
 
-use fairlead_store::config::duration;
+use fairlead_store::base::config::duration;
 
 use super::notice::Notice;
 use super::settings::Settings;
@@ -32,7 +32,7 @@ pub(super) fn note_retention(settings: &mut Settings) {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_store::config::{AutoCompaction, Config};
+    use fairlead_store::base::config::{AutoCompaction, Config};
 
     use crate::etcd_flags::{Notice, Request, Serve, parse};
 

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use fairlead_etcd_client::{ConnectOptions, Credentials};
-use fairlead_store::config::Invalid;
+use fairlead_store::base::config::Invalid;
 
 use super::connection::Connection;
 use super::settings::Settings;

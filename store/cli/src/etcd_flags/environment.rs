@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 
 use fairlead_gocompat::nearest;
-use fairlead_store::config::Invalid;
+use fairlead_store::base::config::Invalid;
 
 use super::notice::Notice;
 use super::settings::{Origin, Settings};

@@ -6,7 +6,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use fairlead_store::config::{AutoCompaction, ClusterState, Config, MetricsLevel, TlsVersion};
+use fairlead_store::base::config::{AutoCompaction, ClusterState, Config, MetricsLevel, TlsVersion};
 
 use super::settings::Origin;
 use super::table::{self, Effect, Kind};

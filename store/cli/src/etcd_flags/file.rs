@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use fairlead_gocompat::nearest;
-use fairlead_store::config::Invalid;
+use fairlead_store::base::config::Invalid;
 use fairlead_yaml::Value;
 
 use super::notice::Notice;

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use fairlead_store::config::ETCD_VERSION;
+use fairlead_store::base::config::ETCD_VERSION;
 
 use super::environment::variable;
 use super::table::{Effect, SECTIONS};

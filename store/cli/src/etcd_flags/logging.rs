@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use fairlead_store::config::Invalid;
+use fairlead_store::base::config::Invalid;
 
 use super::notice::Notice;
 use super::settings::Settings;

@@ -32,7 +32,7 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use fairlead_store::Options;
-use fairlead_store::config::{ClientPolicy, Config, Invalid};
+use fairlead_store::base::config::{ClientPolicy, Config, Invalid};
 
 pub(crate) use connection::Connection;
 pub(crate) use discovery::Discovery;

@@ -16,8 +16,8 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use fairlead_store::config::{Invalid, Url};
-use fairlead_store::data_dir::{self, Occupant};
+use fairlead_store::base::config::{Invalid, Url};
+use fairlead_store::state::data_dir::{self, Occupant};
 
 use super::notice::Notice;
 use super::settings::{Origin, Settings};

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use fairlead_store::config::{Invalid, Url};
+use fairlead_store::base::config::{Invalid, Url};
 
 use super::notice::Notice;
 use super::table::{self, Effect, Flag};

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use fairlead_gocompat::nearest;
-use fairlead_store::config::{
+use fairlead_store::base::config::{
     AutoCompaction, ClientPolicy, ClusterState, Config, InitialCluster, Invalid, Limits, MetricsLevel, Tls, TlsVersion,
     duration,
 };

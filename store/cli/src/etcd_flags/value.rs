@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use fairlead_store::config::{InitialCluster, Invalid, Url, duration};
+use fairlead_store::base::config::{InitialCluster, Invalid, Url, duration};
 
 use super::table::Kind;
 

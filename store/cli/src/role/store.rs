@@ -16,8 +16,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use fairlead_store::config::{ClientPolicy, Config, ETCD_VERSION};
-use fairlead_store::{Options, Seams, Store, data_dir};
+use fairlead_store::base::config::{ClientPolicy, Config, ETCD_VERSION};
+use fairlead_store::state::data_dir;
+use fairlead_store::{Options, Seams, Store};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -114,16 +115,16 @@ fn run_server(serve: Serve) -> anyhow::Result<u8> {
 /// Arms what gofail's variables ask for, and opens its door; switches on the planted bug that is asked for.
 #[cfg(feature = "failpoints")]
 fn offer_failpoints() -> anyhow::Result<()> {
-    let failpoints = std::sync::Arc::new(fairlead_store::failpoints::Failpoints::default());
+    let failpoints = std::sync::Arc::new(fairlead_store::base::failpoints::Failpoints::default());
     if let Ok(list) = std::env::var(GOFAIL_FAILPOINTS) {
         failpoints.arm_all(&list).context(GOFAIL_FAILPOINTS)?;
     }
     if let Ok(address) = std::env::var(GOFAIL_HTTP) {
-        let bound = fairlead_store::http::failpoints::serve(&address, failpoints);
+        let bound = fairlead_store::server::http::failpoints::serve(&address, failpoints);
         let bound = bound.with_context(|| format!("{GOFAIL_HTTP}={address} cannot be served"))?;
         tracing::warn!(address = %bound, "failpoints can be armed over HTTP: for tests only");
     }
-    if let Some(bug) = fairlead_store::planted::from_environment()? {
+    if let Some(bug) = fairlead_store::base::planted::from_environment()? {
         tracing::warn!(bug, "a planted bug is switched on: for tests only");
     }
     Ok(())

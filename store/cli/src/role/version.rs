@@ -5,8 +5,8 @@
 
 use std::process::ExitCode;
 
-use fairlead_store::config::ETCD_VERSION;
-use fairlead_store::formats;
+use fairlead_store::base::config::ETCD_VERSION;
+use fairlead_store::state::formats;
 use serde::Serialize;
 
 use super::process::{exit_code, print};

@@ -8,7 +8,7 @@ use fairlead_chaos_tests::cluster::process::{Cluster, Config};
 use fairlead_chaos_tests::cluster::proxy::LinkState;
 use fairlead_chaos_tests::traffic::writers::Writers;
 use fairlead_proto::etcd::etcdserverpb as pb;
-use fairlead_store::log::{RealDisk, committed, inspect};
+use fairlead_store::storage::log::{RealDisk, committed, inspect};
 use pb::cluster_client::ClusterClient;
 use pb::kv_client::KvClient;
 use pb::maintenance_client::MaintenanceClient;

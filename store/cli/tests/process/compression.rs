@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use fairlead_etcd_client::kv;
 use fairlead_proto::etcd::etcdserverpb::CompactionRequest;
-use fairlead_store::engine::rocks::RocksEngine;
-use fairlead_store::engine::{Engine as _, Family, schema};
+use fairlead_store::storage::engine::rocks::RocksEngine;
+use fairlead_store::storage::engine::{Engine as _, Family, schema};
 
 use super::member::free_ports;
 use super::node::eventually;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use fairlead_etcd_client::{self as etcd, Update};
 use fairlead_proto::etcd::{etcdserverpb as pb, mvccpb};
-use fairlead_store::engine::rocks::{self, RocksEngine};
-use fairlead_store::engine::{Engine as _, Family, schema};
+use fairlead_store::storage::engine::rocks::{self, RocksEngine};
+use fairlead_store::storage::engine::{Engine as _, Family, schema};
 use serde::Deserialize;
 use tempfile::TempDir;
 

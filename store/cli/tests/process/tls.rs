@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use fairlead_etcd_client as etcd;
-use fairlead_store::config::Tls;
-use fairlead_store::net::tls::{Server, Side};
+use fairlead_store::base::config::Tls;
+use fairlead_store::base::net::tls::{Server, Side};
 use tempfile::TempDir;
 
 use super::fairlead;

@@ -11,20 +11,22 @@ use fairlead_proto::served::etcdserverpb as pb;
 use tempfile::NamedTempFile;
 use tokio::time::Instant;
 
-use crate::apply::stamp::Stamp;
-use crate::apply::{Answer, Applier, BatchId, Command, Proposal, encode_header, offline_applier};
 use crate::archive::Time;
 use crate::archive::agreement::{Vote, Wishes};
 use crate::archive::host::{Host, Status};
 use crate::archive::record::Owner;
-use crate::engine::mem::MemEngine;
-use crate::engine::{Engine, Family};
-use crate::log::{Entry, LogId};
-use crate::member::{self, version};
-use crate::mvcc::Mvcc;
+use crate::base::simulated;
+use crate::base::time::clock::Clock;
+use crate::offline::migration;
 use crate::raft::{History, Lineage, seed};
-use crate::time::clock::Clock;
-use crate::{meta, migration, simulated};
+use crate::state::apply::stamp::Stamp;
+use crate::state::apply::{Answer, Applier, BatchId, Command, Proposal, encode_header, offline_applier};
+use crate::state::member::{self, version};
+use crate::state::mvcc::Mvcc;
+use crate::storage::engine::mem::MemEngine;
+use crate::storage::engine::{Engine, Family};
+use crate::storage::log::{Entry, LogId};
+use crate::storage::meta;
 
 /// The true time, on the runtime's paused clock.
 #[derive(Clone, Copy)]

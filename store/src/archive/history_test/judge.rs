@@ -8,9 +8,9 @@ use rand::RngExt as _;
 use super::World;
 use super::site::{INTERVAL, RETENTION, Site};
 use crate::archive::{Archive, Extracted, Point, ReadOptions, Time};
-use crate::engine::mem::MemEngine;
-use crate::migration;
-use crate::mvcc::{self, Mvcc};
+use crate::offline::migration;
+use crate::state::mvcc::{self, Mvcc};
+use crate::storage::engine::mem::MemEngine;
 
 /// The changes that may be unarchived: two intervals, and the time in which a leader asks for the last writer.
 const LAG_MICROSECONDS: i64 = 2 * INTERVAL.as_micros() as i64 + 13_000_000;

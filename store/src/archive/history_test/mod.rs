@@ -22,8 +22,8 @@ use rand::{RngExt as _, SeedableRng as _};
 use self::cluster::{Restored, State, Truth};
 use self::site::{Ground, Site};
 use super::{Keys, Point, Time, envelope};
-use crate::planted::{NamedBug, any_on_this_thread};
-use crate::simulated;
+use crate::base::planted::{NamedBug, any_on_this_thread};
+use crate::base::simulated;
 
 const EVENTS: usize = 7;
 const SECOND: i64 = 1_000_000;
@@ -152,7 +152,7 @@ impl World {
         // Several members know nothing of earlier restores from a lone file, as the manual says.
         let file = self.old_backup.clone().filter(|_| !is_drill && self.ground.members == 1 && self.rng.random());
         let (file, known, parent) = match (file, self.restore(timeline, point)?) {
-            (Some(file), _) => (file.clone(), crate::backup::verify(&file).unwrap().header.revision, None),
+            (Some(file), _) => (file.clone(), crate::offline::backup::verify(&file).unwrap().header.revision, None),
             (None, Ok((it, file))) => (file, it.newest_revision, it.point().map(|it| it.to_string())),
             (None, Err(_)) => return Ok(()),
         };
@@ -161,7 +161,7 @@ impl World {
             self.pass(2, true).await;
         }
         let (revision, seen) =
-            (crate::jump::Jump::above(known, self.now(), 0).to, self.site().cluster.state().mvcc.revision());
+            (crate::state::jump::Jump::above(known, self.now(), 0).to, self.site().cluster.state().mvcc.revision());
         if revision <= seen {
             return Err(format!("the revision went back from {seen} to {revision}"));
         }

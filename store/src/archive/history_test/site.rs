@@ -15,7 +15,7 @@ use crate::archive::metrics::Metrics;
 use crate::archive::record::{Record, Retention};
 use crate::archive::task::{Member, Target};
 use crate::archive::{Time, ledger};
-use crate::simulated;
+use crate::base::simulated;
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(2);
 const BACKUP_INTERVAL: Duration = Duration::from_secs(40);
@@ -98,8 +98,12 @@ impl Site {
     }
 
     pub(super) fn record(&self) -> Option<Record> {
-        let process =
-            Process { cluster: self.cluster.clone(), index: 0, id: 0, clock: crate::time::clock::Clock::default() };
+        let process = Process {
+            cluster: self.cluster.clone(),
+            index: 0,
+            id: 0,
+            clock: crate::base::time::clock::Clock::default(),
+        };
         ledger::decode(&crate::archive::host::Host::record(&process))
     }
 
@@ -110,7 +114,7 @@ impl Site {
 
     pub(super) fn run(&mut self, index: usize) {
         let (cluster, id) = (self.cluster.clone(), simulated::number() as u32);
-        let process = Arc::new(Process { cluster, index, id, clock: crate::time::clock::Clock::default() });
+        let process = Arc::new(Process { cluster, index, id, clock: crate::base::time::clock::Clock::default() });
         let (destination, data_dir) = (self.ground.archive.clone(), self.ground.scratch.to_path_buf());
         let member = Arc::new(Member {
             host: process.clone(),

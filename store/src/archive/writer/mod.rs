@@ -22,7 +22,7 @@ use super::resume::{self, Found, Past};
 use super::retention::Swept;
 use super::task::Member;
 use super::witness::Witness;
-use crate::log::Entry;
+use crate::storage::log::Entry;
 
 /// A writer that was paused for so long checks the timeline first: its machine may have been reverted to a snapshot.
 const PAUSE_MAX: Duration = Duration::from_secs(10);

@@ -11,12 +11,12 @@ use super::super::record::Break;
 use super::super::segment::{FULL_BYTES, Segment, entry_bytes};
 use super::super::task::{Member, detached};
 use super::{Writer, nothing_before};
-use crate::apply::VERSION;
-use crate::apply::stamp::Stamp;
-use crate::log::Entry;
-use crate::planted::{self, NamedBug};
+use crate::base::planted::{self, NamedBug};
+use crate::base::time::clock::SKEW_MAX;
 use crate::raft;
-use crate::time::clock::SKEW_MAX;
+use crate::state::apply::VERSION;
+use crate::state::apply::stamp::Stamp;
+use crate::storage::log::Entry;
 
 /// So many bytes do not wait for the interval.
 const EARLY_BYTES: usize = 4 << 20;

@@ -17,8 +17,8 @@ use super::super::record::{MIXED_KEYS, Published};
 use super::super::task::{Member, detached};
 use super::super::{audit, retention};
 use super::Writer;
-use crate::planted::{self, NamedBug};
-use crate::simulated;
+use crate::base::planted::{self, NamedBug};
+use crate::base::simulated;
 
 /// How often the files from the newest backup on are listed, the running time is saved, and a failed deletion is repeated.
 const RELIST: Duration = Duration::from_secs(10 * 60);

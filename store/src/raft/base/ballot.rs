@@ -55,9 +55,9 @@ fn reason_for_rejection(request: &VoteRequest, response: &VoteResponse) -> &'sta
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log;
     use crate::raft::base::types::Vote;
     use crate::raft::storage::log_store::from_log;
+    use crate::storage::log;
 
     #[test]
     fn a_rejection_gets_the_reason_that_the_voters_state_implies() {

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use super::trace::Trace;
-pub use crate::command::Unserved;
-use crate::command::{Applied, Command};
+pub use crate::state::command::Unserved;
+use crate::state::command::{Applied, Command};
 
 /// A member's id: etcd's, never 0.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]

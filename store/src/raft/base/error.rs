@@ -1,6 +1,6 @@
 //! The errors of starting and running a member.
 
-use crate::{engine, log};
+use crate::storage::{engine, log};
 
 /// Why a member could not start, or had to end.
 #[derive(Debug, thiserror::Error)]
@@ -19,7 +19,7 @@ pub enum Error {
     Engine(#[from] engine::Error),
     /// Apply's tables could not be loaded.
     #[error(transparent)]
-    Apply(#[from] crate::apply::Error),
+    Apply(#[from] crate::state::apply::Error),
     /// openraft refused to start.
     #[error("failed to start raft: {0}")]
     Raft(String),

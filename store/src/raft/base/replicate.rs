@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::consensus::{Consensus, Unserved};
 use super::trace::Trace;
-use crate::apply::{Answer, Applied, Proposal, Reply};
-use crate::member::version;
+use crate::state::apply::{Answer, Applied, Proposal, Reply};
+use crate::state::member::version;
 
 #[tonic::async_trait]
 pub(crate) trait Replicate: Send + Sync {

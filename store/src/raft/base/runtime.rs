@@ -1,7 +1,7 @@
 //! openraft's runtime: tokio, but for chance.
 //!
 //! openraft draws election timeouts, and nothing else. It takes a generator from its runtime and not
-//! from a handle, so a simulation seeds its thread ([`crate::simulated`]).
+//! from a handle, so a simulation seeds its thread ([`crate::base::simulated`]).
 
 use std::future::Future;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use openraft::rt::AsyncRuntime;
 use openraft::rt::deterministic_rng::DeterministicRng;
 use openraft_rt_tokio::TokioRuntime;
 
-use crate::simulated;
+use crate::base::simulated;
 
 /// openraft's own generator with a seed, which it makes for futures that have one.
 type Seeded = DeterministicRng<TokioRuntime>;

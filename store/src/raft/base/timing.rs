@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy};
 
-use crate::config;
-use crate::planted::{self, Bug};
+use crate::base::config;
+use crate::base::planted::{self, Bug};
 
 /// What the raft room needs to know of time and bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

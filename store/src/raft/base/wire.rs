@@ -19,9 +19,9 @@ use super::types::{
     StoredMembership, TransferError, TransferRequest, TransferResponse, Vote, VoteRequest, VoteResponse, log_id,
     term_of,
 };
-use crate::member::{MembershipRecord, Seat, Seats};
-pub(crate) use crate::record::Error;
-use crate::record::{Result, get_bytes, get_term_and_index, get_u8, get_u32, get_u64, need};
+pub(crate) use crate::base::record::Error;
+use crate::base::record::{Result, get_bytes, get_term_and_index, get_u8, get_u32, get_u64, need};
+use crate::state::member::{MembershipRecord, Seat, Seats};
 
 const BLANK: u8 = 0;
 const MEMBERSHIP: u8 = 254;

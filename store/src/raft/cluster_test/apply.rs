@@ -13,14 +13,14 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use super::harness::Cluster;
-use crate::apply::{Applier, Tables};
-use crate::engine::mem::MemEngine;
-use crate::engine::{Batch, Engine, Error, Family, Snapshot};
-use crate::lease::Lessor;
-use crate::meta;
-use crate::metrics::Metrics;
-use crate::mvcc::{self, Mvcc};
-use crate::watch::{self, Hub};
+use crate::base::metrics::Metrics;
+use crate::state::apply::{Applier, Tables};
+use crate::state::lease::Lessor;
+use crate::state::mvcc::{self, Mvcc};
+use crate::state::watch::{self, Hub};
+use crate::storage::engine::mem::MemEngine;
+use crate::storage::engine::{Batch, Engine, Error, Family, Snapshot};
+use crate::storage::meta;
 
 /// An engine that has no space for the next `failures` writes.
 struct FullDisk {
@@ -163,7 +163,7 @@ async fn an_installed_snapshot_brings_its_incarnations_and_its_cluster_version()
     };
     applier.replace_engine(snapshot(2)).unwrap();
     assert_eq!((known.lock().unwrap().clone(), tables.members.cluster_version()), (vec![(7, 8)], 2));
-    let current = crate::member::version::CURRENT;
+    let current = crate::state::member::version::CURRENT;
     let newer = applier.replace_engine(snapshot(current + 1)).unwrap_err().to_string();
     assert!(newer.contains(&format!("it is {} and this binary has version {current}", current + 1)), "{newer}");
 }

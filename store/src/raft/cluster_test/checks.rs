@@ -10,8 +10,8 @@ use tokio::time::sleep;
 
 use super::MS;
 use super::harness::Cluster;
-use crate::engine::{Batch, Direction, Family};
-use crate::member::Settings;
+use crate::state::member::Settings;
+use crate::storage::engine::{Batch, Direction, Family};
 
 const VALUE: &str = "the value to damage";
 

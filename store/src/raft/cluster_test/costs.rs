@@ -10,9 +10,9 @@ use pb::response_op::Response;
 use pb::watch_client::WatchClient;
 
 use super::harness::Cluster;
-use crate::engine::metered::Metered;
-use crate::engine::{self, Family};
-use crate::meta;
+use crate::storage::engine::metered::Metered;
+use crate::storage::engine::{self, Family};
+use crate::storage::meta;
 
 const VALUE_BYTES: usize = 1 << 20;
 

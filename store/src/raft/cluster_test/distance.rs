@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep};
 
 use super::MS;
 use super::harness::Cluster;
-use crate::simulated;
+use crate::base::simulated;
 
 async fn start_far(count: usize, seed: u64) -> (Cluster, usize) {
     simulated::this_thread(seed);

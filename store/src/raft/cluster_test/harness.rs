@@ -24,12 +24,14 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::ServiceExt;
 
-use crate::config::{ClusterState, Config, InitialCluster, Url};
-use crate::engine::Engine;
-use crate::engine::mem::MemEngine;
-use crate::net::{Fabric, Network, Served};
+use crate::base::config::{ClusterState, Config, InitialCluster, Url};
+use crate::base::net::{Fabric, Network, Served};
+use crate::base::simulated;
 use crate::raft::{Failure, InProcess};
-use crate::{Options, Seams, Store, log, simulated};
+use crate::storage::engine::Engine;
+use crate::storage::engine::mem::MemEngine;
+use crate::storage::log;
+use crate::{Options, Seams, Store};
 
 /// The host of clients. Its links are never delayed or held.
 const CLIENT: usize = usize::MAX;
@@ -341,7 +343,7 @@ impl Cluster {
         if let Some(id) = self.members[member].id {
             return id;
         }
-        let ids = crate::data_dir::initial_ids(&self.members[member].config);
+        let ids = crate::state::data_dir::initial_ids(&self.members[member].config);
         ids.into_iter().find(|(name, ..)| *name == format!("n{member}")).unwrap().1
     }
 

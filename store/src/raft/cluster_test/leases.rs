@@ -7,7 +7,7 @@ use tokio::time::{Instant, advance, sleep, timeout};
 
 use super::MS;
 use super::harness::Cluster;
-use crate::simulated::{DiskFaults, replace_disk_faults};
+use crate::base::simulated::{DiskFaults, replace_disk_faults};
 
 impl Cluster {
     async fn grant(&self, member: usize, id: i64, ttl: i64) {

@@ -8,9 +8,9 @@ use tower::ServiceExt as _;
 
 use super::harness::{Cluster, peer_url};
 use super::{MS, call_of};
-use crate::http::{LINKS_PATH, Links};
 use crate::raft::base::types::{AppendRequest, Vote};
 use crate::raft::wire;
+use crate::server::http::{LINKS_PATH, Links};
 
 #[tokio::test(start_paused = true)]
 async fn heartbeats_of_a_deposed_leader_are_no_sign_of_the_present_one() {

@@ -6,9 +6,9 @@ use tokio::time::{sleep, timeout};
 
 use super::MS;
 use super::harness::Cluster;
-use crate::member::version;
-use crate::meta;
-use crate::simulated::{DiskFaults, replace_disk_faults};
+use crate::base::simulated::{DiskFaults, replace_disk_faults};
+use crate::state::member::version;
+use crate::storage::meta;
 
 const SNAPSHOT_PATH: &str = "/fairlead.peer.v1.Snapshot/Install";
 
@@ -60,7 +60,7 @@ async fn syncs_of_a_second_allow_an_election_and_keep_its_leader() {
         println!("{running} of {count}, pre-vote: {pre_vote}");
         let mut cluster = Cluster::simulated(count);
         cluster.members.iter_mut().for_each(|member| member.config.pre_vote = pre_vote);
-        crate::simulated::set_sync_delay(1_000 * MS);
+        crate::base::simulated::set_sync_delay(1_000 * MS);
         cluster.start(0..running).await;
         let first = cluster.leader(0..running).await;
         for member in 0..running {
@@ -276,7 +276,7 @@ async fn equally_slow_disks_depose_nobody() {
     let mut cluster = Cluster::simulated(3);
     cluster.start(0..3).await;
     let first = cluster.leader(0..3).await;
-    crate::simulated::set_sync_delay(1_800 * MS);
+    crate::base::simulated::set_sync_delay(1_800 * MS);
     for member in 0..6 {
         cluster.put(member % 3, "k", "v").await.unwrap();
     }
@@ -288,7 +288,7 @@ async fn a_lost_leader_is_replaced_although_a_sync_outlasts_three_election_timeo
     let mut cluster = Cluster::simulated(3);
     cluster.start(0..3).await;
     let (leader, _) = cluster.leader(0..3).await;
-    crate::simulated::set_sync_delay(3_300 * MS);
+    crate::base::simulated::set_sync_delay(3_300 * MS);
     cluster.cut_off(&[leader]);
     let (next, _) = cluster.leader((0..3).filter(|member| *member != leader)).await;
     cluster.until("a write", async || cluster.put(next, "k", "v").await.ok()).await;

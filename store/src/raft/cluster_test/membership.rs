@@ -8,9 +8,9 @@ use tonic::Status;
 
 use super::MS;
 use super::harness::{Cluster, peer_url};
-use crate::config::{ClusterState, InitialCluster, Url};
-use crate::meta;
+use crate::base::config::{ClusterState, InitialCluster, Url};
 use crate::raft::wire;
+use crate::storage::meta;
 
 /// Longer than the strict check wants peers to have been connected.
 const STEADY: Duration = Duration::from_secs(6);
@@ -218,7 +218,7 @@ async fn a_learner_confirms_no_read() {
     assert!(timeout(500 * MS, cluster.get(leader, "started")).await.is_err());
     #[cfg(feature = "planted")]
     {
-        crate::planted::any_on_this_thread(Some(crate::planted::NamedBug::LearnerCounted.into()));
+        crate::base::planted::any_on_this_thread(Some(crate::base::planted::NamedBug::LearnerCounted.into()));
         cluster.get(leader, "started").await.expect("the planted bug shows here");
     }
 }

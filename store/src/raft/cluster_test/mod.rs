@@ -34,10 +34,10 @@ use tonic::metadata::BinaryMetadataValue;
 use tonic::{Code, Request};
 
 use self::harness::{Cluster, peer_url};
-use crate::apply::{BatchId, encode_header};
-use crate::config::{InitialCluster, Url};
-use crate::engine::Engine;
-use crate::meta;
+use crate::base::config::{InitialCluster, Url};
+use crate::state::apply::{BatchId, encode_header};
+use crate::storage::engine::Engine;
+use crate::storage::meta;
 
 const MS: Duration = Duration::from_millis(1);
 
@@ -79,7 +79,7 @@ async fn a_deposed_leader_serves_no_read_on_delayed_responses_of_version_1_follo
 #[cfg(feature = "planted")]
 #[tokio::test(start_paused = true)]
 async fn the_planted_bug_serves_a_stale_read_on_delayed_responses() {
-    crate::planted::any_on_this_thread(Some(crate::planted::NamedBug::StaleReadAck.into()));
+    crate::base::planted::any_on_this_thread(Some(crate::base::planted::NamedBug::StaleReadAck.into()));
     assert_eq!(read_at_a_deposed_leader(&[]).await.as_deref(), Some("old"));
 }
 
@@ -162,7 +162,7 @@ async fn call_of<T>(cluster: &Cluster, from: usize, to: usize, message: T) -> Re
     let hello = Hello { cluster_id, from: cluster.id(from), to: cluster.id(to), incarnation, to_incarnation: 0 };
     let mut request = Request::new(message);
     request.metadata_mut().insert_bin("fairlead-hello-bin", BinaryMetadataValue::from_bytes(&hello.encode_to_vec()));
-    request.metadata_mut().insert("fairlead-version", crate::member::version::CURRENT.into());
+    request.metadata_mut().insert("fairlead-version", crate::state::member::version::CURRENT.into());
     request
 }
 
@@ -179,7 +179,7 @@ async fn the_leader_rejects_non_members_and_entries_that_cannot_be_applied() {
         move |mut request: Request<()>| {
             let value = BinaryMetadataValue::from_bytes(&hello.encode_to_vec());
             request.metadata_mut().insert_bin("fairlead-hello-bin", value);
-            request.metadata_mut().insert("fairlead-version", crate::member::version::CURRENT.into());
+            request.metadata_mut().insert("fairlead-version", crate::state::member::version::CURRENT.into());
             Ok(request)
         }
     };
@@ -274,5 +274,5 @@ async fn the_cluster_version_rises_when_the_last_member_is_upgraded() {
     assert_eq!(versions(&cluster), [None; 5]);
     cluster.links().first_version.clear();
     sleep(1_000 * MS).await;
-    assert_eq!(versions(&cluster), [Some(crate::member::version::CURRENT); 5]);
+    assert_eq!(versions(&cluster), [Some(crate::state::member::version::CURRENT); 5]);
 }

@@ -5,7 +5,7 @@ use tokio::time::{sleep, timeout};
 
 use super::MS;
 use super::harness::Cluster;
-use crate::log::MemDisk;
+use crate::storage::log::MemDisk;
 
 /// Three members that have grown from member 0, which is stopped, and its log from when it was alone.
 async fn grown(is_forced: bool, terms: usize) -> (Cluster, MemDisk) {

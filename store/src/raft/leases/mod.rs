@@ -11,12 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use self::unapplied::Unapplied;
-use crate::apply::{Applied, Command, Proposal, encode_header};
-use crate::lease;
-use crate::lease::ageing::{Periods, Service};
-use crate::log::Log;
-use crate::member::version;
-use crate::planted::{self, NamedBug};
+use crate::base::planted::{self, NamedBug};
 use crate::raft::base::consensus::{LeaseTime, Unserved};
 use crate::raft::base::trace::Trace;
 use crate::raft::base::types::term_of;
@@ -30,6 +25,11 @@ use crate::raft::storage::Replica;
 use crate::raft::storage::replica::timeout_with_extension;
 use crate::raft::writes::Writes;
 use crate::raft::writes::appender;
+use crate::state::apply::{Applied, Command, Proposal, encode_header};
+use crate::state::lease;
+use crate::state::lease::ageing::{Periods, Service};
+use crate::state::member::version;
+use crate::storage::log::Log;
 
 /// The longest time between two tries of a lease request that failed without news of another leader: etcd's.
 const READ_RETRY_MAX: Duration = Duration::from_millis(100);

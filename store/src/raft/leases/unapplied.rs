@@ -10,9 +10,9 @@ use std::ops::Range;
 use bytes::Bytes;
 use tokio::sync::Mutex;
 
-use crate::apply::{Command, Proposal, decode_header};
-use crate::log::Log;
-use crate::simulated;
+use crate::base::simulated;
+use crate::state::apply::{Command, Proposal, decode_header};
+use crate::storage::log::Log;
 
 /// With more entries to apply, a renewal waits.
 const ENTRIES_MAX: u64 = 4096;

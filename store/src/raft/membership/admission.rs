@@ -14,12 +14,12 @@ use tonic::server::NamedService;
 use tower::Service;
 
 use super::probation::Probation;
-use crate::member::version;
 use crate::raft::base::consensus::MemberId;
 use crate::raft::leadership::Leadership;
 use crate::raft::peers::hello::{self, Caller, Refused, Standing};
 use crate::raft::peers::{Peers, callback};
 use crate::raft::storage::Replica;
+use crate::state::member::version;
 
 /// Decides which callers are members, and ends this member if a caller shows that it is not the one that they know.
 pub(crate) struct Admission {

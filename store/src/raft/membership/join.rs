@@ -9,12 +9,12 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::config::{Config, Url, same_addresses};
-use crate::data_dir::Joined;
-use crate::member::Listed;
+use crate::base::config::{Config, Url, same_addresses};
+use crate::base::simulated;
 use crate::raft::base::timing::Timing;
 use crate::raft::peers::{Dial, Fetched, fetch_members};
-use crate::simulated;
+use crate::state::data_dir::Joined;
+use crate::state::member::Listed;
 
 const RETRY: Duration = Duration::from_millis(200);
 

@@ -13,14 +13,14 @@ use openraft::{ChangeMembers, Precondition};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::member::rules::{Link, Links};
-use crate::member::{Roster, Step};
 use crate::raft::base::types::{EntryPayload, LogId, Peer};
 use crate::raft::base::wire;
 use crate::raft::leadership::Leadership;
 use crate::raft::leadership::transfer;
 use crate::raft::peers::Peers;
 use crate::raft::storage::Replica;
+use crate::state::member::rules::{Link, Links};
+use crate::state::member::{Roster, Step};
 
 /// Between two attempts, unless raft has news.
 const RETRY: Duration = Duration::from_millis(100);

@@ -26,7 +26,7 @@ use tonic::Streaming;
 use super::client::Greeted;
 use super::contact::Contact;
 use super::network::unreachable;
-use crate::planted::{self, Bug, NamedBug};
+use crate::base::planted::{self, Bug, NamedBug};
 use crate::raft::base::timing::Timing;
 use crate::raft::base::types::{AppendError, AppendRequest, AppendResult, LogId, TypeConfig, term_of};
 use crate::raft::base::wire;
@@ -232,7 +232,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_an_uncommitted_entry_at_a_slow_disk_gets_more_time() {
-        let families = crate::metrics::Metrics::new(prometheus::Registry::new()).expect("a new registry").network;
+        let families = crate::base::metrics::Metrics::new(prometheus::Registry::new()).expect("a new registry").network;
         let (contact, observed) = (Contacts::new(1, families).to(2), Arc::new(Observed::new(None)));
         let follower = Follower { id: 2, contact, catch_up: Arc::default(), observed };
         follower.observed.committing(Some(log_id(1, 5)));
@@ -240,7 +240,7 @@ mod tests {
             *follower.contact.slowest_sync() = Duration::from_secs(sync);
             let (outstanding, sent) = (Outstanding::default(), Instant::now());
             outstanding.push(0, Some(log_id(1, index)));
-            outstanding.overdue(Timing::new(&crate::config::Config::default()), &follower).await;
+            outstanding.overdue(Timing::new(&crate::base::config::Config::default()), &follower).await;
             assert_eq!(sent.elapsed().as_secs(), seconds);
         }
     }
@@ -253,7 +253,7 @@ mod tests {
             )
         });
         let me = Identity { cluster: 1, member: 1, incarnation: 1 };
-        let families = crate::metrics::Metrics::new(prometheus::Registry::new()).expect("a new registry").network;
+        let families = crate::base::metrics::Metrics::new(prometheus::Registry::new()).expect("a new registry").network;
         let contacts = Contacts::new(me.member, families);
         let peers = Peers::new(me, Incarnations::default(), dial, contacts, 1 << 20);
         let closed = std::net::TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr());
@@ -266,7 +266,7 @@ mod tests {
             catch_up: Arc::default(),
             observed: Arc::new(Observed::new(None)),
         };
-        let timing = Timing::new(&crate::config::Config::default());
+        let timing = Timing::new(&crate::base::config::Config::default());
         let called = pipelined(&mut client.raft, nothing, (timing, timing.election), follower);
         assert!(tokio::time::timeout(Duration::from_millis(300), called).await.is_err(), "it was called");
     }

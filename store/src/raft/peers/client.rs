@@ -18,9 +18,9 @@ use super::line::{Dials, Line};
 use super::metered::Called;
 use super::snapshot;
 use super::way::Way;
-use crate::member::Seats;
 use crate::raft::base::types::Peer;
 use crate::raft::storage::lineage;
+use crate::state::member::Seats;
 
 /// Makes a way to a peer URL, lazily.
 pub type Dial = Arc<dyn Fn(&str) -> Way + Send + Sync>;

@@ -15,9 +15,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::links::Link;
-use crate::member::version;
-use crate::metrics;
+use crate::base::metrics;
 use crate::raft::base::types::{LogId, term_of};
+use crate::state::member::version;
 
 /// One measurement raises the time limits by no more than this round trip: a longer one is rather a peer that was paused.
 const SUDDEN_ROUND_TRIP_MAX: Duration = Duration::from_secs(1);

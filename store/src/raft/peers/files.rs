@@ -14,12 +14,13 @@ use tonic::{Code, Status};
 use super::client::Greeted;
 use super::patience::{Patience, state_bytes};
 use super::snapshot::SNAPSHOT_CHUNKS_MAX;
-use crate::engine::{Engine, Family, schema};
 use crate::raft::base::types::Vote;
 use crate::raft::base::wire;
 use crate::raft::storage::files::Checkpoint;
 use crate::raft::storage::state_dir::StateDir;
-use crate::{meta, mvcc};
+use crate::state::mvcc;
+use crate::storage::engine::{Engine, Family, schema};
+use crate::storage::meta;
 
 /// Space does not come back quickly, so a peer without it is not asked again at once.
 const NO_SPACE_PAUSE: Duration = Duration::from_secs(5);

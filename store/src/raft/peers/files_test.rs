@@ -11,9 +11,9 @@ use tonic::{Request, Response, Streaming};
 use tower::ServiceExt as _;
 
 use super::*;
-use crate::engine::Batch;
 use crate::raft::base::types::Peer;
 use crate::raft::peers::{Contacts, Failure, Identity, InProcess, Incarnations, Peers, Way};
+use crate::storage::engine::Batch;
 
 /// Keeps every request, as the transport does.
 #[derive(Clone, Default)]
@@ -48,7 +48,7 @@ async fn send_to(receiver: Hung, directory: &Path) -> Result<Option<Vote>, Strin
     let serve =
         move |request: http::Request<tonic::body::Body>| StateFilesServer::new(receiver.clone()).oneshot(request);
     let way = Way::InProcess(InProcess::new(tower::service_fn(serve).map_err(Failure::from)));
-    let families = crate::metrics::Metrics::new(prometheus::Registry::new()).unwrap().network;
+    let families = crate::base::metrics::Metrics::new(prometheus::Registry::new()).unwrap().network;
     let (me, dial) = (Identity { cluster: 1, member: 1, incarnation: 1 }, Arc::new(move |_: &str| way.clone()));
     let peers = Peers::new(me, Incarnations::default(), dial, Contacts::new(me.member, families), 1 << 20);
     peers.client(2, &Peer { urls: Vec::new() }, false);

@@ -9,7 +9,7 @@ use fairlead_proto::peer::{
 use tonic::{Code, ConnectError, Request, Status};
 
 use super::client::Peers;
-use crate::planted::{self, NamedBug};
+use crate::base::planted::{self, NamedBug};
 use crate::raft::base::consensus::LeaseTime;
 
 /// In a call of `Failover.Propose`: the only term in which the batch may be appended.

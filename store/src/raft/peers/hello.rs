@@ -16,10 +16,10 @@ use prost::Message;
 use tonic::metadata::{AsciiMetadataValue, BinaryMetadataValue, MetadataMap};
 use tonic::{Code, Status};
 
-use crate::member::version;
 use crate::raft::base::types::{LogId, log_id, term_of};
 use crate::raft::storage::lineage;
 use crate::raft::storage::lineage::Lineage;
+use crate::state::member::version;
 
 const KEY: &str = "fairlead-hello-bin";
 const VERSION_KEY: HeaderName = HeaderName::from_static("fairlead-version");

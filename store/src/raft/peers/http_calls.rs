@@ -11,7 +11,7 @@ use tower::ServiceExt;
 use super::Peers;
 use super::hello;
 use super::way::{Failure, Way};
-use crate::member::{Listed, version};
+use crate::state::member::{Listed, version};
 
 /// The path of the member list, which a member without ids yet may read.
 pub(crate) const MEMBERS_PATH: &str = "/members";

@@ -18,8 +18,8 @@ use tower::Service as _;
 
 use super::client::Dial;
 use super::way::{Failure, Way};
-use crate::config::Url;
-use crate::net::{Connector, Hangup};
+use crate::base::config::Url;
+use crate::base::net::{Connector, Hangup};
 
 /// How long the transport may keep the request of a call that has ended.
 const LINGER_MAX: Duration = Duration::from_secs(5);
@@ -122,7 +122,7 @@ mod tests {
     use tower::ServiceExt as _;
 
     use super::*;
-    use crate::config::Tls;
+    use crate::base::config::Tls;
 
     /// Repeats `bytes` for ever, or never yields if there are none.
     fn endless(bytes: Option<Bytes>) -> Body {

@@ -8,10 +8,10 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio_util::sync::CancellationToken;
 
 use super::Peers;
-use crate::member::Members;
 use crate::raft::base::types::TypeConfig;
 use crate::raft::base::wire;
 use crate::raft::storage::state_machine::StateMachine;
+use crate::state::member::Members;
 
 /// Learns the addresses of each membership that becomes effective, and notifies and forgets the removed members, until shutdown.
 pub(crate) async fn follow(

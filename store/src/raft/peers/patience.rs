@@ -10,8 +10,9 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use crate::engine::Engine;
-use crate::{mvcc, simulated};
+use crate::base::simulated;
+use crate::state::mvcc;
+use crate::storage::engine::Engine;
 
 /// The longest time without a piece, on both sides of a transfer.
 pub(crate) const SNAPSHOT_STALL_MAX: Duration = Duration::from_secs(60);

@@ -22,10 +22,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::client::{Greeted, Peers};
 use super::files;
 use super::patience::{Patience, SNAPSHOT_STALL_MAX, state_bytes};
+use crate::base::simulated;
 use crate::raft::base::types::{TypeConfig, Vote};
 use crate::raft::base::wire;
 use crate::raft::storage::snapshot::Exporter;
-use crate::simulated;
 
 /// Bytes of one piece.
 const SNAPSHOT_CHUNK_BYTES: usize = 256 * 1024;

@@ -9,7 +9,7 @@ use tonic::body::Body;
 use tonic::transport::Channel;
 use tower::Service;
 
-pub use crate::net::fabric::{Failure, InProcess};
+pub use crate::base::net::fabric::{Failure, InProcess};
 
 /// A way to one address; clones share it.
 #[derive(Clone, Debug)]

@@ -25,7 +25,7 @@ use tokio::sync::{Notify, SetOnce};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::planted::{self, Bug};
+use crate::base::planted::{self, Bug};
 use crate::raft::base::consensus::Unserved;
 use crate::raft::leadership::Leadership;
 use crate::raft::peers::Peers;

@@ -16,11 +16,11 @@ use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::{Event, Transport};
-use crate::member::version;
 use crate::raft::base::types::{Vote, VoteRequest};
 use crate::raft::base::wire;
 use crate::raft::peers::Peers;
 use crate::raft::peers::contact::Contact;
+use crate::state::member::version;
 
 /// Requests that wait for one peer's stream, or unary calls in flight to one peer. Further ones are not sent.
 pub(crate) const REQUESTS_MAX: usize = 128;

@@ -15,7 +15,7 @@ use fairlead_proto::peer::ReadRequest;
 use tokio::time::Instant;
 
 use super::{Batch, Proof, Queue, complete};
-use crate::planted;
+use crate::base::planted;
 use crate::raft::base::types::{StoredMembership, term_of};
 use crate::raft::storage::observed::Position;
 

@@ -96,13 +96,13 @@ fn a_late_acknowledgement_confirms_no_read_that_began_after_its_request() {
 #[cfg(feature = "planted")]
 #[test]
 fn the_planted_bug_accepts_a_late_acknowledgement() {
-    crate::planted::any_on_this_thread(Some(crate::planted::NamedBug::StaleReadAck.into()));
+    crate::base::planted::any_on_this_thread(Some(crate::base::planted::NamedBug::StaleReadAck.into()));
     let mut leader = Member::new(1, THREE);
     leader.read();
     leader.pass(TIMEOUT);
     let late = leader.read();
     leader.acknowledge(2, 1);
-    crate::planted::on_this_thread(None);
+    crate::base::planted::on_this_thread(None);
     assert_eq!(late.get(), Some(&Some(LED)));
 }
 

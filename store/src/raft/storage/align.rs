@@ -1,7 +1,7 @@
 //! Moves the log up to the state after a crash that left the state ahead. `integrity` has checked that a crash explains it.
 
-use crate::log::{Log, LogId};
 use crate::raft::base::error::Error;
+use crate::storage::log::{Log, LogId};
 
 /// Resets the log to `applied` unless it has that entry or has purged it. An entry that cannot be read is an error.
 pub(crate) async fn align(log: &Log, applied: LogId) -> Result<(), Error> {

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 use bytes::Bytes;
 
 use super::Replica;
-use crate::apply::stamp::Stamp;
-use crate::member::version;
-use crate::time::Time;
-use crate::time::clock::Clock;
+use crate::base::time::Time;
+use crate::base::time::clock::Clock;
+use crate::state::apply::stamp::Stamp;
+use crate::state::member::version;
 
 /// Shared by the archive, the appender and the log's retention.
 #[derive(Default)]

@@ -7,12 +7,12 @@
 use tokio::sync::oneshot;
 
 use super::log_store::from_log;
-use crate::log::{self, Log};
-use crate::member::{Roster, Seat, Seats};
+use crate::base::simulated;
 use crate::raft::base::error::Error;
 use crate::raft::base::types::{EntryPayload, Vote};
 use crate::raft::base::wire;
-use crate::simulated;
+use crate::state::member::{Roster, Seat, Seats};
+use crate::storage::log::{self, Log};
 
 /// Bytes of entries read at once.
 const READ_BYTES_MAX: usize = 1 << 20;

@@ -12,10 +12,10 @@ use openraft::{OptionalSend, RaftLogReader};
 use super::disk_work::DiskWork;
 use super::observed::Observed;
 use super::voting::Voting;
-use crate::log::{self, Log};
+use crate::base::simulated;
 use crate::raft::base::types::{Entry, EntryPayload, LogId, TypeConfig, Vote, log_id, term_of};
 use crate::raft::base::wire;
-use crate::simulated;
+use crate::storage::log::{self, Log};
 
 /// Bytes of entries read for one append to a peer, and for one step of apply.
 const READ_BYTES_MAX: usize = 1 << 20;

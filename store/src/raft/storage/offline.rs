@@ -5,10 +5,10 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 
 use super::Replica;
 use super::log_store::from_log;
-use crate::log::{Entry, LogId};
-use crate::member::Seats;
 use crate::raft::base::types::{EntryPayload, Payload, StoredMembership, term_of};
 use crate::raft::base::wire;
+use crate::state::member::Seats;
+use crate::storage::log::{Entry, LogId};
 
 /// The payload of a log entry.
 pub(crate) enum Content {

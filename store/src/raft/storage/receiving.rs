@@ -15,9 +15,9 @@ use super::files::{Parts, Rejection};
 use super::snapshot::{SnapshotData, Staging};
 use super::state_dir::{Generation, StateDir};
 use super::succession::{Claim, Succession};
-use crate::metrics::{Disk, Network};
+use crate::base::metrics::{Disk, Network};
+use crate::base::simulated;
 use crate::raft::base::types::{SnapshotMeta, Vote};
-use crate::simulated;
 
 /// How long the files of a broken transfer are kept, from its end or from the member's start.
 const RESUME_WITHIN: Duration = Duration::from_secs(600);

@@ -17,10 +17,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::Replica;
 use super::catch_up::CatchUp;
-use crate::config::Config;
-use crate::disk::Reserve;
-use crate::log::Log;
+use crate::base::config::Config;
 use crate::raft::base::types::{LogId, TypeConfig};
+use crate::storage::disk::Reserve;
+use crate::storage::log::Log;
 
 /// What is kept of a log that has become too long: followers that lag are spared a snapshot by that much.
 const KEPT: u64 = 2;

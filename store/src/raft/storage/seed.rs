@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::log::LogId;
-use crate::planted::{self, Bug};
+use crate::base::planted::{self, Bug};
 use crate::raft::base::types::{EntryPayload, LeaderId, Membership, Peer, StoredMembership, Vote, log_id};
 use crate::raft::base::wire;
+use crate::storage::log::LogId;
 
 /// A member as Raft knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,13 +15,14 @@ use bytes::Bytes;
 use openraft::RaftSnapshotBuilder;
 
 use super::state_dir::{Generation, StateDir};
-use crate::data_dir::INCOMING_PREFIX;
-use crate::engine::Family;
-use crate::metrics::{Disk, Metrics};
+use crate::base::metrics::{Disk, Metrics};
+use crate::base::simulated;
 use crate::raft::base::types::{SnapshotMeta, TypeConfig, log_id, term_of};
 use crate::raft::base::wire;
-use crate::snapshot_file::{self, AppliedId, Header, Scope, Verified};
-use crate::{disk, engine, meta, simulated};
+use crate::state::data_dir::INCOMING_PREFIX;
+use crate::state::snapshot_file::{self, AppliedId, Header, Scope, Verified};
+use crate::storage::engine::Family;
+use crate::storage::{disk, engine, meta};
 
 type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotData>;
 
@@ -73,7 +74,7 @@ impl Exporter {
             cluster: self.cluster,
             member: Some(self.member),
             applied: applied.map(|(term, index)| AppliedId { term, index }),
-            revision: crate::mvcc::revision_of(snapshot).map_err(io::Error::other)?,
+            revision: crate::state::mvcc::revision_of(snapshot).map_err(io::Error::other)?,
             membership,
         };
         snapshot_file::write(snapshot, &header, out).map_err(io::Error::other)?;

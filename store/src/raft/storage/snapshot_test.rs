@@ -7,12 +7,12 @@ use fairlead_proto::served::etcdserverpb as pb;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::engine::mem::MemEngine;
-use crate::engine::{Batch, Engine, Family, schema};
-use crate::mvcc::{self, Mvcc, Writer};
 use crate::raft::OpenEngine;
 use crate::rpc::Snapshots;
-use crate::snapshot_file::{BLOCK_BYTES_TARGET, Scope, Summary};
+use crate::state::mvcc::{self, Mvcc, Writer};
+use crate::state::snapshot_file::{BLOCK_BYTES_TARGET, Scope, Summary};
+use crate::storage::engine::mem::MemEngine;
+use crate::storage::engine::{Batch, Engine, Family, schema};
 
 struct Member {
     exporter: Arc<Exporter>,
@@ -95,7 +95,7 @@ fn verify(file: impl Read + Seek) -> Result<Summary, snapshot_file::Error> {
 
 #[test]
 fn export_is_complete_beside_a_compaction_a_defragmentation_and_an_install() {
-    for open in [in_memory(), crate::engine::open::rocks_engine()] {
+    for open in [in_memory(), crate::storage::engine::open::rocks_engine()] {
         let mut member = Member::new(open);
         member.put(10);
         let exporter = Arc::clone(&member.exporter);
@@ -119,14 +119,14 @@ fn export_is_complete_beside_a_compaction_a_defragmentation_and_an_install() {
         }
         let mut saved = tempfile::NamedTempFile::new().unwrap();
         io::copy(&mut for_client().unwrap(), &mut saved).unwrap();
-        let summary = crate::backup::verify(saved.path()).unwrap();
+        let summary = crate::offline::backup::verify(saved.path()).unwrap();
         assert_eq!((summary.header.revision, summary.records_of(Family::History)), (11, 10));
     }
 }
 
 #[test]
 fn a_streamed_backup_equals_the_file() {
-    let mut member = Member::new(crate::engine::open::rocks_engine());
+    let mut member = Member::new(crate::storage::engine::open::rocks_engine());
     for is_compacted in [false, true] {
         member.put(7);
         if is_compacted {
@@ -145,7 +145,7 @@ fn a_streamed_backup_equals_the_file() {
 fn planted_backup_without_hold_loses_history() {
     let simulation = std::thread::spawn(|| {
         simulated::this_thread(1);
-        crate::planted::any_on_this_thread(Some(crate::planted::NamedBug::BackupWithoutHold.into()));
+        crate::base::planted::any_on_this_thread(Some(crate::base::planted::NamedBug::BackupWithoutHold.into()));
         let mut member = Member::new(in_memory());
         member.put(3);
         let backup = Arc::clone(&member.exporter).begin();
@@ -218,7 +218,7 @@ fn rows_at(cluster_version: u32) -> Bytes {
 #[test]
 fn received_rows_are_loaded_with_the_compression_of_their_cluster_version() {
     for (version, format, sizes) in [(8, schema::FORMAT_3, 6_000_000..7_000_000), (9, schema::FORMAT_4, 0..600_000)] {
-        let (rows, follower) = (rows_at(version), Member::new(crate::engine::open::rocks_engine()));
+        let (rows, follower) = (rows_at(version), Member::new(crate::storage::engine::open::rocks_engine()));
         let mut staging = Staging::create(&follower.exporter.folder).unwrap();
         let (_, generation) = tokio::runtime::Runtime::new().unwrap().block_on(async {
             staging.write(rows).await.unwrap();
@@ -265,7 +265,7 @@ fn staging_fails_when_the_disk_cannot_hold_the_state() {
 
 #[test]
 fn backup_in_etcds_form_checks_the_space_for_its_uncompressed_size() {
-    let mut member = Member::new(crate::engine::open::rocks_engine());
+    let mut member = Member::new(crate::storage::engine::open::rocks_engine());
     member.put(12);
     assert!(member.exporter.state.engine().disk_bytes() < 2 << 20 && member.mvcc.sizes().in_use > 3 << 20);
     let file = tempfile::tempfile().unwrap();
@@ -274,7 +274,7 @@ fn backup_in_etcds_form_checks_the_space_for_its_uncompressed_size() {
     assert!(error.to_string().contains("it needs 4 MiB"), "{error}");
     assert_eq!(file.metadata().unwrap().len(), 0);
     let written = export().unwrap().metadata().unwrap().len();
-    let estimated = crate::migration::database_bytes(member.mvcc.sizes().in_use.unsigned_abs());
+    let estimated = crate::offline::migration::database_bytes(member.mvcc.sizes().in_use.unsigned_abs());
     assert!((written..written + written / 5).contains(&estimated), "{estimated} for {written}");
 }
 

@@ -15,9 +15,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 
 use super::disk_work::{DiskWork, Operation};
-pub use crate::engine::open::OpenEngine;
-use crate::engine::{self, Engine};
-use crate::files::replace_file;
+use crate::base::files::replace_file;
+pub use crate::storage::engine::open::OpenEngine;
+use crate::storage::engine::{self, Engine};
 
 const OUTGOING_PREFIX: &str = "outgoing-";
 
@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn a_generation_stays_until_the_next_start_if_publishing_it_fails() {
         let root = tempfile::tempdir().unwrap();
-        let open = || StateDir::open(root.path(), crate::restore::engine()).unwrap();
+        let open = || StateDir::open(root.path(), crate::offline::restore::engine()).unwrap();
         let (state, obstacle) = (open(), root.path().join("CURRENT.part"));
         fs::create_dir(&obstacle).unwrap();
         assert!(state.publish(state.stage().unwrap()).is_err());

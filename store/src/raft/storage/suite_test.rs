@@ -24,15 +24,15 @@ use super::log_store::LogStore;
 use super::snapshot::{Exporter, SnapshotData, Staging};
 use super::state_dir::{OpenEngine, StateDir};
 use super::state_machine::StateMachine;
-use crate::apply::{Applier, Tables};
-use crate::engine::Engine;
-use crate::engine::mem::MemEngine;
-use crate::lease::Lessor;
-use crate::log::{self, Log, MemDisk};
-use crate::metrics::Metrics;
-use crate::mvcc::{self, Mvcc};
+use crate::base::metrics::Metrics;
 use crate::raft::base::types::{Entry, LogId, Membership, TypeConfig, log_id, term_of};
-use crate::watch::{self, Hub};
+use crate::state::apply::{Applier, Tables};
+use crate::state::lease::Lessor;
+use crate::state::mvcc::{self, Mvcc};
+use crate::state::watch::{self, Hub};
+use crate::storage::engine::Engine;
+use crate::storage::engine::mem::MemEngine;
+use crate::storage::log::{self, Log, MemDisk};
 
 /// A member's storage, as it is put together for a server, on memory.
 pub(crate) struct Storage {
@@ -66,7 +66,7 @@ impl Builder {
         let applier = Applier::new(mvcc, writer, tables, hub, &metrics, Duration::from_secs(1), Box::new(|_, _| {}));
         let answers = Arc::new(Answers::new(0, 0));
         let (machine, _) = StateMachine::new(applier, Arc::clone(&state), answers, metrics.clone()).unwrap();
-        let timing = crate::raft::base::timing::Timing::new(&crate::config::Config::default());
+        let timing = crate::raft::base::timing::Timing::new(&crate::base::config::Config::default());
         let voting = super::voting::Voting::new(log.clone(), timing).unwrap();
         let log = LogStore { log, observed: Arc::default(), voting, disk_work: state.disk_work.clone() };
         Storage { folder, log, machine, state, metrics }

@@ -24,11 +24,11 @@ use tokio::time::{Instant, sleep};
 
 use super::Replica;
 use super::log_store::from_log;
-use crate::log::{self, Log};
+use crate::base::simulated;
 use crate::raft::base::timing::Timing;
 use crate::raft::base::types::{LogId, Vote, VoteRequest, VoteResponse, term_of};
 use crate::raft::base::wire;
-use crate::simulated;
+use crate::storage::log::{self, Log};
 
 /// Shared by the log store, the network and the node.
 pub(crate) struct Voting {

@@ -15,10 +15,10 @@ use super::Writes;
 use super::proposer::LARGEST_ENTRY_BYTES;
 use super::rules;
 use super::sequence::{Log, Sequence, Write};
-use crate::apply::{BatchId, decode_header, entry};
 use crate::raft::base::types::{Payload, log_id};
 use crate::raft::peers::Forwarded;
 use crate::raft::peers::{Binding, NotProposed};
+use crate::state::apply::{BatchId, decode_header, entry};
 
 /// Member processes that are remembered in one term. Further ones are served without a binding.
 const PROPOSERS_MAX: usize = 4096;

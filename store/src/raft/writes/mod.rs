@@ -16,13 +16,13 @@ use std::sync::Arc;
 
 use tokio::sync::OnceCell;
 
-use crate::apply::{Applied, Command, Proposal, Reply};
 use crate::raft::base::consensus::Unserved;
 use crate::raft::base::trace::Trace;
 use crate::raft::leadership::Leadership;
 use crate::raft::peers::Peers;
 use crate::raft::reads::Reads;
 use crate::raft::storage::Replica;
+use crate::state::apply::{Applied, Command, Proposal, Reply};
 use proposer::{Pending, Queue};
 
 /// This member's waiting commands, and what it has appended for all members as their leader.

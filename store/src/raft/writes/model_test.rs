@@ -10,13 +10,13 @@ use std::sync::Arc;
 use tonic::{ConnectError, Status};
 
 use super::rules::{self, Arrival, Attempts, InFlight, Next, Turn};
-use crate::apply::BatchId;
-use crate::apply::batches::{Batches, Tracked};
-use crate::engine::Batch;
-use crate::model_check::{Machine, assert_finds, assert_holds, assert_safe};
-use crate::planted::NamedBug;
+use crate::base::model_check::{Machine, assert_finds, assert_holds, assert_safe};
+use crate::base::planted::NamedBug;
 use crate::raft::peers::forward::outcome_of;
 use crate::raft::peers::{Binding, Forwarded, NotProposed};
+use crate::state::apply::BatchId;
+use crate::state::apply::batches::{Batches, Tracked};
+use crate::storage::engine::Batch;
 
 const ONCE: &str = "a batch is applied at most once";
 const ORDER: &str = "batches are applied in the order of their numbers";

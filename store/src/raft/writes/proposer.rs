@@ -17,12 +17,12 @@ use super::Writes;
 use super::resend::{Place, Sender};
 use super::rules::{self, Submitted};
 use super::window::{Distance, Window, gathering};
-use crate::apply::batches::{self, Tracked};
-use crate::apply::{HEADER_BYTES, Proposal, Reply, encode_header};
-use crate::metrics::Server;
+use crate::base::metrics::Server;
 use crate::raft::base::consensus::Unserved;
 use crate::raft::base::trace::{Progress, Trace};
 use crate::raft::storage::answers::Waiter;
+use crate::state::apply::batches::{self, Tracked};
+use crate::state::apply::{HEADER_BYTES, Proposal, Reply, encode_header};
 
 /// How late tokio's timer may be.
 const TIMER_SLACK: std::time::Duration = std::time::Duration::from_millis(2);
@@ -130,7 +130,7 @@ impl Queue {
             return;
         }
         // tokio's timer rounds up by as much as a whole commit takes. A thread is exact, and too costly while many commands come.
-        if left < TIMER_SLACK && self.open_commands() == Some(1) && !crate::simulated::here() {
+        if left < TIMER_SLACK && self.open_commands() == Some(1) && !crate::base::simulated::here() {
             tokio::select! {
                 biased;
                 () = gathered(commands) => {}
@@ -264,7 +264,7 @@ mod tests {
     use fairlead_proto::served::etcdserverpb as pb;
 
     use super::*;
-    use crate::apply::Command;
+    use crate::state::apply::Command;
 
     #[tokio::test(start_paused = true)]
     async fn gathering_ends_with_enough_commands_a_full_entry_or_the_deadline() {

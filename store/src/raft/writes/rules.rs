@@ -11,9 +11,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::member::version;
-use crate::planted::{self, NamedBug};
+use crate::base::planted::{self, NamedBug};
 use crate::raft::peers::{Binding, Forwarded, NotProposed};
+use crate::state::member::version;
 
 /// The bugs that tracking would hide. With one of them, batches go as in a cluster of mixed versions.
 pub(super) const HIDDEN_BY_TRACKING: [NamedBug; 7] = [

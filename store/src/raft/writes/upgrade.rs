@@ -14,8 +14,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::Writes;
 use super::appender;
-use crate::apply::entry;
-use crate::member::version;
+use crate::state::apply::entry;
+use crate::state::member::version;
 
 /// Between two checks on a leader whose cluster version is behind.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);

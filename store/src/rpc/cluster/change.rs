@@ -11,13 +11,13 @@ use tonic::Status;
 
 use super::peer::{PROMOTE_PATH, UPGRADE_PATH};
 use super::rejection::{self, LEARNER_NOT_READY, OLD_CLUSTER};
-use crate::apply::{Answer, Proposal};
-use crate::member::rules::{self, Request};
-use crate::member::{self, Change, Roster, Step, version};
+use crate::base::simulated;
 use crate::raft::{Handle, Trace};
 use crate::rpc::Context;
 use crate::rpc::status::{NOT_LEADER, STOPPED, TIMEOUT};
-use crate::simulated;
+use crate::state::apply::{Answer, Proposal};
+use crate::state::member::rules::{self, Request};
+use crate::state::member::{self, Change, Roster, Step, version};
 
 const POLL: Duration = Duration::from_millis(50);
 

@@ -12,9 +12,9 @@ use http::StatusCode;
 use tonic::{Code, Status};
 
 use super::change::{self, node};
-use crate::member::Listed;
 use crate::raft::{CLUSTER_ID_HEADER, MEMBERS_PATH, put_version};
 use crate::rpc::Context;
+use crate::state::member::Listed;
 
 /// Followed by the learner's id, in decimal.
 pub(super) const PROMOTE_PATH: &str = "/members/promote";

@@ -2,8 +2,8 @@
 
 use tonic::{Code, Status};
 
-use crate::member::rules::Rejection;
 use crate::rpc::status::{self, Known};
+use crate::state::member::rules::Rejection;
 
 const fn known(code: Code, text: &'static str) -> Known {
     Known { code, text }

@@ -9,15 +9,16 @@ use std::{fs, io};
 
 use rustix::fs::Access;
 
-use crate::config::Config;
-use crate::data_dir::disks;
-use crate::engine::Snapshot;
-use crate::fence::settings::RELEASES_MAX;
-use crate::fence::{EtcdSettings, Fence, Prepared, Report};
-use crate::migration::staged::{self, Manifest};
-use crate::migration::{self, EtcdCluster};
+use crate::base::config::Config;
+use crate::base::simulated;
+use crate::offline::migration::staged::{self, Manifest};
+use crate::offline::migration::{self, EtcdCluster};
 use crate::rpc::Context;
-use crate::{data_dir, simulated};
+use crate::state::data_dir;
+use crate::state::data_dir::disks;
+use crate::state::fence::settings::RELEASES_MAX;
+use crate::state::fence::{EtcdSettings, Fence, Prepared, Report};
+use crate::storage::engine::Snapshot;
 
 /// Between two checks while the fence is set.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -150,7 +151,7 @@ impl Preparer {
         *self.outcome() = None;
         let (part, whole) = (self.data_dir.join(staged::PART), self.data_dir.join(staged::NAME));
         let written = (|| {
-            data_dir::make(&part.join("snap")).map_err(crate::recovery::failed)?;
+            data_dir::make(&part.join("snap")).map_err(crate::offline::recovery::failed)?;
             let (revision, hash) = migration::export_snap_dir(state, &etcd, &part.join("snap"))?;
             let prepared = Prepared { cluster: etcd.id, revision, hash };
             let (member, incarnation, has_wal_dir) =

@@ -12,12 +12,12 @@ use prost::Message;
 use tonic::{Code, Request, Response, Status};
 
 use super::is_large;
-use crate::apply::requests::{Kept, RequestId, Skipped};
-use crate::apply::{Answer, Command, Outcome, Proposal, Reply};
-use crate::quota;
 use crate::raft::Trace;
 use crate::rpc::Context;
 use crate::rpc::status::Known;
+use crate::state::apply::requests::{Kept, RequestId, Skipped};
+use crate::state::apply::{Answer, Command, Outcome, Proposal, Reply};
+use crate::state::quota;
 
 /// In a request's metadata, asks for a ticket. In the response's, it is the ticket: a log index and the epoch, as 32 hex digits.
 const TICKET: &str = "fairlead-ticket";

@@ -7,14 +7,14 @@ use fairlead_proto::served::etcdserverpb as pb;
 use pb::downgrade_request::DowngradeAction;
 use tonic::{Code, Status};
 
-use crate::apply::{Answer, Proposal};
-use crate::member::{self, Change};
 use crate::raft::Trace;
 use crate::rpc::cluster::{node, require_version};
 use crate::rpc::status::{
     INVALID_DOWNGRADE_TARGET_VERSION, Known, NO_INFLIGHT_DOWNGRADE, WRONG_DOWNGRADE_VERSION_FORMAT,
 };
 use crate::rpc::{CLUSTER_VERSION, Context};
+use crate::state::apply::{Answer, Proposal};
+use crate::state::member::{self, Change};
 
 const IN_PROGRESS: Known =
     Known { code: Code::FailedPrecondition, text: "etcdserver: cluster has a downgrade job in progress" };

@@ -16,9 +16,9 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::Status;
 
 use super::{Place, created_at, delete, first, get, of_a_client, one, put, read, run, wait_for_turn};
-use crate::auth::Credentials;
 use crate::rpc::Context;
 use crate::rpc::status::STOPPED;
+use crate::state::auth::Credentials;
 
 /// How long a clean-up is repeated, as when there is no leader, and how often.
 const CLEAN_UP_MAX: Duration = Duration::from_secs(60);

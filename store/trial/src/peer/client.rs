@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fairlead_http::{Body, BoxError, Stream};
-use fairlead_store::config::Url;
-use fairlead_store::net::Connector;
+use fairlead_store::base::config::Url;
+use fairlead_store::base::net::Connector;
 use http::{HeaderMap, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Limited};
 use serde::Deserialize;

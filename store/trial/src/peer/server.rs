@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fairlead_http::Body;
-use fairlead_store::config::Config;
-use fairlead_store::net::{self, Listener, tls};
+use fairlead_store::base::config::Config;
+use fairlead_store::base::net::{self, Listener, tls};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use tokio::sync::{Semaphore, mpsc};

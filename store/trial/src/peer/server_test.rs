@@ -1,6 +1,6 @@
 //! The routes' statuses, and transfers that stall.
 
-use fairlead_store::log::LogId;
+use fairlead_store::storage::log::LogId;
 use futures::StreamExt as _;
 use prost::Message as _;
 

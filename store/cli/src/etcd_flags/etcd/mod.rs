@@ -19,8 +19,8 @@ use std::ffi::OsString;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use fairlead_store::fence::{EtcdSettings, SettingsSource};
-use fairlead_store::quota::Quota;
+use fairlead_store::state::fence::{EtcdSettings, SettingsSource};
+use fairlead_store::state::quota::Quota;
 
 use super::precedence::{FOUNDING, is_protective};
 use super::settings::Settings;

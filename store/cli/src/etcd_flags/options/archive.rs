@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fairlead_destination::Destination;
 use fairlead_store::archive;
-use fairlead_store::config::Invalid;
+use fairlead_store::base::config::Invalid;
 
 use crate::etcd_flags::settings::Settings;
 

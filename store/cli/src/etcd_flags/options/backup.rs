@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use fairlead_store::backup;
-use fairlead_store::config::Invalid;
+use fairlead_store::base::config::Invalid;
+use fairlead_store::offline::backup;
 
 use crate::etcd_flags::settings::Settings;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use fairlead_store::config::Invalid;
-use fairlead_store::member;
+use fairlead_store::base::config::Invalid;
+use fairlead_store::state::member;
 
 use crate::etcd_flags::settings::Settings;
 use crate::etcd_flags::value;

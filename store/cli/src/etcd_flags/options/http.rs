@@ -1,8 +1,8 @@
 //! The flags of the gateway, CORS, profiles and traces.
 
 use ::http::uri::Authority;
-use fairlead_store::config::Invalid;
-use fairlead_store::http;
+use fairlead_store::base::config::Invalid;
+use fairlead_store::server::http;
 
 use crate::etcd_flags::settings::Settings;
 

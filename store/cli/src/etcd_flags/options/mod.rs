@@ -7,7 +7,7 @@ mod cluster;
 mod http;
 
 use fairlead_store::Options;
-use fairlead_store::config::Invalid;
+use fairlead_store::base::config::Invalid;
 
 use super::settings::Settings;
 

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use fairlead_store::fence::{Prepared, Report};
-use fairlead_store::recovery::directory_flags;
+use fairlead_store::offline::recovery::directory_flags;
+use fairlead_store::state::fence::{Prepared, Report};
 use http::Method;
 
 use super::remote::{Remote, Seen};

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result};
-use fairlead_store::recovery::{switch_to_etcd, undo_switch};
+use fairlead_store::offline::recovery::{switch_to_etcd, undo_switch};
 
 use super::member::etcdctl::Flags;
 use super::member::location::Location;

@@ -2,8 +2,8 @@
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use fairlead_etcd_client::pb;
-use fairlead_store::config::Url;
-use fairlead_store::fence::{PATH, RELEASES_PARAMETER, Report};
+use fairlead_store::base::config::Url;
+use fairlead_store::state::fence::{PATH, RELEASES_PARAMETER, Report};
 use futures::future::join_all;
 use http::{Method, StatusCode};
 

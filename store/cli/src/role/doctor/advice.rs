@@ -1,6 +1,6 @@
 //! The remedy for each emergency, with its runbook. Every check that finds the same cause gives the same advice.
 
-use fairlead_store::recovery::quoted;
+use fairlead_store::offline::recovery::quoted;
 
 use crate::program;
 use crate::role::member::survey::NO_DATA;
@@ -105,7 +105,7 @@ pub(super) fn fenced() -> Advice {
 /// For the `reasons` of a member whose `/readyz` fails.
 pub(super) fn not_ready(reasons: &str) -> Advice {
     let has = |reason: &str| reasons.contains(reason);
-    if has(fairlead_store::fence::MESSAGE) {
+    if has(fairlead_store::state::fence::MESSAGE) {
         fenced()
     } else if has("the disk is nearly full") {
         full_disk()

@@ -1,7 +1,7 @@
 //! Checks the archive: each running member tries the destination, and the leader lists its newest files.
 
 use fairlead_store::archive::{REPORT_PATH, Report};
-use fairlead_store::config::Url;
+use fairlead_store::base::config::Url;
 use futures::future::join_all;
 
 use super::advice::Advice;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use fairlead_store::config::{Config, Tls, Url};
+use fairlead_store::base::config::{Config, Tls, Url};
 use fairlead_tls::{Certificate, PrivateKey, Purpose, Roots, VerifyError, certified_key, pem};
 use rustls::pki_types::{CertificateDer, ServerName};
 

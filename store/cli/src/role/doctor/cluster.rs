@@ -1,8 +1,8 @@
 //! Checks of a running cluster: quorum, each member's status and ports, and round trips and clocks as seen from this machine.
 
 use fairlead_http::resolve;
-use fairlead_store::config::{Config, Url};
-use fairlead_store::fence;
+use fairlead_store::base::config::{Config, Url};
+use fairlead_store::state::fence;
 use futures::future::join_all;
 
 use super::advice::{self, Advice};

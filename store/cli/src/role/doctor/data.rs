@@ -2,8 +2,8 @@
 
 use std::io::ErrorKind;
 
-use fairlead_store::data_dir::{UNUSED_WAL_DISK_ADVICE, unused_wal_disk};
-use fairlead_store::integrity::{Kind, Part, Problem};
+use fairlead_store::offline::integrity::{Kind, Part, Problem};
+use fairlead_store::state::data_dir::{UNUSED_WAL_DISK_ADVICE, unused_wal_disk};
 
 use super::advice::{self, Advice};
 use super::report::{Check, Level};
@@ -47,7 +47,7 @@ pub(super) fn check(location: &Location) -> Result<Vec<Check>, Check> {
         ));
     }
     // Entries are counted from 1, as in etcd's API.
-    let entry = |id: Option<fairlead_store::log::LogId>| {
+    let entry = |id: Option<fairlead_store::storage::log::LogId>| {
         id.map_or("empty".to_owned(), |id| format!("intact up to entry {} of term {}", id.index + 1, id.term))
     };
     let identity =

@@ -1,7 +1,7 @@
 //! Checks which members can connect to each other's peer URLs, as each running member reports it.
 
-use fairlead_store::config::Url;
-use fairlead_store::http::{LINKS_PATH, Links};
+use fairlead_store::base::config::Url;
+use fairlead_store::server::http::{LINKS_PATH, Links};
 use futures::future::join_all;
 
 use super::report::{Check, Level};

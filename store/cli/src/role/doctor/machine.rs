@@ -5,8 +5,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use fairlead_store::config::{Config, Url};
-use fairlead_store::net::{self, Listener};
+use fairlead_store::base::config::{Config, Url};
+use fairlead_store::base::net::{self, Listener};
 use rustix::process::{Resource, getrlimit};
 
 use super::advice;

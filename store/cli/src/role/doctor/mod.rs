@@ -20,7 +20,7 @@ pub(super) mod sampling;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use fairlead_store::config::Config;
+use fairlead_store::base::config::Config;
 
 use super::member::etcdctl::Flags;
 use super::member::location::Location;

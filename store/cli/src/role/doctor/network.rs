@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fairlead_etcd_client::ConnectOptions;
-use fairlead_store::config::{Config, Url};
+use fairlead_store::base::config::{Config, Url};
 use futures::future::join_all;
 
 use super::certificates;

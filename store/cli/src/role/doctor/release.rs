@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use fairlead_store::config::Url;
+use fairlead_store::base::config::Url;
 
 use super::report::{Check, Level};
 use super::sampling;

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use fairlead_etcd_client::pb::HashKvResponse;
-use fairlead_store::config::Url;
+use fairlead_store::base::config::Url;
 use futures::future::join_all;
 
 use super::report::{Check, Level};

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use fairlead_http::{Body, client, resolve, tls};
-use fairlead_store::config::Url;
-use fairlead_store::net::Stream;
+use fairlead_store::base::config::Url;
+use fairlead_store::base::net::Stream;
 use fairlead_tls::Certificate;
 use fairlead_tls::client::client_config;
 use http_body_util::{BodyExt as _, Limited};

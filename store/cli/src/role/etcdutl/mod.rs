@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use clap::Parser;
-use fairlead_store::migration;
+use fairlead_store::offline::migration;
 
 use super::snapshot::{self, Column, Form};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use fairlead_etcd_client::{ConnectOptions, Credentials};
-use fairlead_store::config::duration;
+use fairlead_store::base::config::duration;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 use crate::etcd_flags::Connection;

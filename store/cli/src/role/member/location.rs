@@ -3,10 +3,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use fairlead_store::config::Config;
-use fairlead_store::recovery::{Stopped, directory_flags};
-use fairlead_store::restore::Options;
-use fairlead_store::snapshot_file::Summary;
+use fairlead_store::base::config::Config;
+use fairlead_store::offline::recovery::{Stopped, directory_flags};
+use fairlead_store::offline::restore::Options;
+use fairlead_store::state::snapshot_file::Summary;
 
 use crate::etcd_flags::Connection;
 

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fairlead_store::config::Url;
-use fairlead_store::recovery::POSITION_PATH;
+use fairlead_store::base::config::Url;
+use fairlead_store::offline::recovery::POSITION_PATH;
 use futures::future::join_all;
 
 use super::etcdctl::Flags;

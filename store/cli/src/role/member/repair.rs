@@ -11,8 +11,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use fairlead_etcd_client::pb;
 use fairlead_files::PRIVATE;
-use fairlead_store::integrity::Kind;
-use fairlead_store::recovery::Stopped;
+use fairlead_store::offline::integrity::Kind;
+use fairlead_store::offline::recovery::Stopped;
 use serde::{Deserialize, Serialize};
 
 use super::etcdctl::{Flags, time_limit};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use fairlead_etcd_client::{self as etcd, Client, pb};
-use fairlead_store::config::Url;
+use fairlead_store::base::config::Url;
 
 use super::etcdctl::{Flags, time_limit};
 use super::plan::{self, Plan};

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, ensure};
-use fairlead_store::recovery::{Position, quoted};
+use fairlead_store::offline::recovery::{Position, quoted};
 use serde::{Deserialize, Serialize};
 
 use crate::program;

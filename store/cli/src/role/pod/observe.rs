@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use fairlead_etcd_client::{Client, pb};
-use fairlead_store::recovery::{POSITION_PATH, Position};
+use fairlead_store::offline::recovery::{POSITION_PATH, Position};
 use futures::future::{join, join_all};
 
 use super::decision::{Listed, Listing, PODS_MAX, Pod, Reason, View};

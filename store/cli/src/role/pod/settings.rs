@@ -12,7 +12,7 @@ use std::ffi::OsString;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Parser;
-use fairlead_store::config::Url;
+use fairlead_store::base::config::Url;
 
 use super::decision::PODS_MAX;
 use crate::etcd_flags::{self, Connection, Request, Serve};

@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use fairlead_http::Body;
 use fairlead_http::server::{Handler, Server};
-use fairlead_store::config::Url;
+use fairlead_store::base::config::Url;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;

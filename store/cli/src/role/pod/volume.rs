@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use fairlead_files::{DEFAULT_MODE, Durability};
-use fairlead_store::data_dir::{self, Identity};
+use fairlead_store::state::data_dir::{self, Identity};
 
 const FOUNDING: &str = "founding";
 const FOUNDED: &str = "founded";

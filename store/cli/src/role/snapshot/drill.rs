@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use fairlead_destination::Destination;
 use fairlead_store::archive::{self, Archive, Extracted, Keys, Point, REPORT_PATH, Report};
-use fairlead_store::config::{Config, Url};
-use fairlead_store::mvcc::Hashed;
-use fairlead_store::restore::{self, Options};
+use fairlead_store::base::config::{Config, Url};
+use fairlead_store::offline::restore::{self, Options};
+use fairlead_store::state::mvcc::Hashed;
 use serde_json::json;
 
 use super::source::{self, Scratch};

@@ -69,7 +69,7 @@ impl Command {
     pub(crate) fn execute(&self, form: Form, key_file: Option<&Path>, out: &mut impl Write) -> anyhow::Result<()> {
         super::store::allocator::limit_page_reclaim();
         #[cfg(feature = "failpoints")]
-        fairlead_store::planted::from_environment()?;
+        fairlead_store::base::planted::from_environment()?;
         let keys = || keys(key_file);
         match self {
             Command::Save(flags) => save::run(flags, out),

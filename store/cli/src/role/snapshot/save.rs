@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use fairlead_destination::Destination;
-use fairlead_store::{backup, disk};
+use fairlead_store::offline::backup;
+use fairlead_store::storage::disk;
 use futures::future::join_all;
 
 use super::source::{self, Scratch};

@@ -8,9 +8,9 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use fairlead_store::archive::Keys;
-use fairlead_store::backup;
-use fairlead_store::migration::DatabaseStatus;
-use fairlead_store::snapshot_file::{Summary, VERSION};
+use fairlead_store::offline::backup;
+use fairlead_store::offline::migration::DatabaseStatus;
+use fairlead_store::state::snapshot_file::{Summary, VERSION};
 use serde_json::json;
 
 use super::output::{self, Column, Form};
@@ -144,8 +144,8 @@ fn human_bytes(bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use fairlead_store::engine::Family;
-    use fairlead_store::snapshot_file::{AppliedId, FamilyCount, Header};
+    use fairlead_store::state::snapshot_file::{AppliedId, FamilyCount, Header};
+    use fairlead_store::storage::engine::Family;
 
     fn printed(form: Form) -> String {
         let summary = Summary {

@@ -10,9 +10,10 @@ use std::path::Path;
 use anyhow::Context as _;
 use fairlead_discovery::dns::Resolver;
 use fairlead_discovery::{registry, srv};
-use fairlead_store::config::{Config, InitialCluster, Url};
-use fairlead_store::member::member_id;
-use fairlead_store::{Options, data_dir};
+use fairlead_store::Options;
+use fairlead_store::base::config::{Config, InitialCluster, Url};
+use fairlead_store::state::data_dir;
+use fairlead_store::state::member::member_id;
 
 use crate::etcd_flags::Discovery;
 

@@ -43,7 +43,7 @@ fn convert(serve: &Serve) -> anyhow::Result<()> {
     }
     offer_failpoints()?;
     let shutdown = Shutdown::listen_with(SHUTDOWN_MAX, Ending::Success).context("cannot listen for signals")?;
-    let result = fairlead_store::migration::import_ahead(&serve.config, &shutdown.token());
+    let result = fairlead_store::offline::migration::import_ahead(&serve.config, &shutdown.token());
     telemetry::flush();
     Ok(result?)
 }

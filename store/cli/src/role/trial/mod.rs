@@ -12,7 +12,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use fairlead_store::config::{Tls, Url};
+use fairlead_store::base::config::{Tls, Url};
 use fairlead_trial::{Console as _, Error, Settings, Verdict};
 
 use super::EtcdctlFlags;
@@ -218,7 +218,7 @@ fn trial(
         tracing::warn!(%error, "cannot raise the limit on open files");
     }
     #[cfg(feature = "failpoints")]
-    if let Some(bug) = fairlead_store::planted::from_environment()? {
+    if let Some(bug) = fairlead_store::base::planted::from_environment()? {
         terminal.show(&format!("the planted bug {bug} is switched on: for tests only"));
     }
     // Also now, because the trial may take hours, or not join at all.

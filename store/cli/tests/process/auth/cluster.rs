@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 
 use fairlead_chaos_tests::cluster::process::{Cluster, PATIENT};
 use fairlead_chaos_tests::page::Page;
-use fairlead_store::log;
+use fairlead_store::storage::log;
 
 use super::message::{base64, fields, grant_permission, key, message, name, password, range, role};
 use super::session::{

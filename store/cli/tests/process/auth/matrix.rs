@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use fairlead_chaos_tests::cluster::process::Target;
-use fairlead_store::metrics::METHODS;
+use fairlead_store::base::metrics::METHODS;
 
 use super::message::{Message, grant_permission, grant_role, key, message, name, password, range, role};
 use super::session::{BAD_TOKEN, DENIED, ENDED, NO_USER, OK, Session, USER_PASSWORD, etcd_is_3_4, path, start};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fairlead_etcd_client::{self as etcd, kv};
-use fairlead_store::integrity;
+use fairlead_store::offline::integrity;
 use rustix::process::Signal;
 
 use super::cases::{Damage, Tree, is_exhaustive, record_starts};

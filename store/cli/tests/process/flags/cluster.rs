@@ -1,7 +1,7 @@
 //! Flags that decide who a member is and how it takes part in elections.
 
 use fairlead_etcd_client::{kv, pb};
-use fairlead_store::member::member_id;
+use fairlead_store::state::member::member_id;
 
 use super::Seen;
 use crate::node::{Node, eventually, ports};

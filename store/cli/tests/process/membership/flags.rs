@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use fairlead_etcd_client::{self as etcd, kv, pb};
-use fairlead_store::engine::{Batch, Direction, Family};
+use fairlead_store::storage::engine::{Batch, Direction, Family};
 
 use super::harness::{found, id_of};
 use crate::flags::Seen;

@@ -1,6 +1,6 @@
 //! `fairlead doctor` on a member's settings and on running clusters.
 
-use fairlead_store::engine::rocks::{self, RocksEngine};
+use fairlead_store::storage::engine::rocks::{self, RocksEngine};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;

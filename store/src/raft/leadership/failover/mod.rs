@@ -18,13 +18,13 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::planted::{self, NamedBug};
+use crate::base::planted::{self, NamedBug};
+use crate::base::simulated;
 use crate::raft::base::consensus::MemberId;
 use crate::raft::base::types::{TransferRequest, Vote, VoteRequest, term_of};
 use crate::raft::leadership::Leadership;
 use crate::raft::peers::messages::Term;
 use crate::raft::peers::messages::{Cause, Suspicion, Witness};
-use crate::simulated;
 
 /// The first pause after a call to the leader's address has broken off. A dying process closes its sockets one by one.
 const REDIAL_MIN: Duration = Duration::from_millis(1);

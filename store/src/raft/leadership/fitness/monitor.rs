@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-use crate::disk::Reserve;
-use crate::log::Log;
 use crate::raft::leadership::Leadership;
 use crate::raft::peers::vitals::{Problem, Progress, Vitals};
 use crate::raft::storage::state_dir::StateDir;
+use crate::storage::disk::Reserve;
+use crate::storage::log::Log;
 
 const SAMPLES_PER_ELECTION: u32 = 10;
 /// A longer time between two samples, in intervals, is a pause of the process: neither a stall nor service.

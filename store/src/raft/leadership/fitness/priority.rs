@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::rule::Survey;
-use crate::planted::{self, NamedBug};
+use crate::base::planted::{self, NamedBug};
 
 /// The first delay, in election timeouts.
 const DELAY_ELECTIONS: u32 = 5;

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use crate::log::Log;
 use crate::raft::base::types::{Vote, VoteRequest};
 use crate::raft::leadership::Leadership;
 use crate::raft::storage::disk_work::DiskWork;
 use crate::raft::storage::watchdog::{self, End};
+use crate::storage::log::Log;
 
 /// An interval lasts an election timeout, or this long if that is shorter.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);

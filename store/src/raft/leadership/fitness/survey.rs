@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 
 use super::priority::Preferred;
 use super::rule::{Report, Survey};
-use crate::planted::{self, NamedBug};
+use crate::base::planted::{self, NamedBug};
 use crate::raft::base::consensus::MemberId;
 use crate::raft::leadership::{Leadership, transfer};
 use crate::raft::peers::callback::Dials;

@@ -8,16 +8,16 @@ use fairlead_proto::served::etcdserverpb as pb;
 use tempfile::TempDir;
 
 use super::*;
-use crate::engine::{Batch, Engine, Family, schema};
-use crate::meta;
-use crate::mvcc::{self, Mvcc};
 use crate::raft::storage::state_dir::{Generation, StateDir};
+use crate::state::mvcc::{self, Mvcc};
+use crate::storage::engine::{Batch, Engine, Family, schema};
+use crate::storage::meta;
 
 const APPLIED: u64 = 10;
 
 fn empty() -> (StateDir, TempDir) {
     let directory = tempfile::tempdir().unwrap();
-    (StateDir::open(directory.path(), crate::engine::open::rocks_engine()).unwrap(), directory)
+    (StateDir::open(directory.path(), crate::storage::engine::open::rocks_engine()).unwrap(), directory)
 }
 
 /// A state with a table of several pieces in History, most of which a range deletion covers.

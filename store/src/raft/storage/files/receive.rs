@@ -10,12 +10,12 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use fairlead_proto::peer::{FilePiece, HeldFile, OfferedFile};
 
 use super::{checksum, is_needed};
-use crate::engine::rocks::RocksEngine;
-use crate::engine::{Engine, Family, schema};
-use crate::mvcc::Consistency;
 use crate::raft::base::types::SnapshotMeta;
 use crate::raft::storage::state_dir::{Generation, StateDir};
 use crate::raft::storage::state_machine::read_state;
+use crate::state::mvcc::Consistency;
+use crate::storage::engine::rocks::RocksEngine;
+use crate::storage::engine::{Engine, Family, schema};
 
 /// A file is synced after this many bytes, so that the log's syncs never wait for many more.
 const SYNC_BYTES: u64 = 8 << 20;

@@ -8,9 +8,9 @@ use fairlead_proto::peer::{FilePiece, HeldFile, OfferedFile};
 use tempfile::TempDir;
 
 use super::{PIECE_BYTES, checksum, is_needed};
-use crate::engine::Family;
-use crate::meta;
 use crate::raft::storage::state_dir::StateDir;
+use crate::storage::engine::Family;
+use crate::storage::meta;
 
 /// Hard links to the state's files. Dropping it removes them, which blocks.
 pub(crate) struct Checkpoint {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fairlead_etcd_client::{self as etcd, kv, pb};
-use fairlead_store::fence::{MESSAGE, PATH};
+use fairlead_store::state::fence::{MESSAGE, PATH};
 use fairlead_task::SpawnBoxed as _;
 use rustix::process::Signal;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

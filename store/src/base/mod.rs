@@ -1,0 +1,15 @@
+//! What every part uses: settings, metrics, time, connections, and the hooks for tests.
+
+pub mod config;
+#[cfg(feature = "failpoints")]
+pub mod failpoints;
+pub(crate) mod files;
+pub mod metrics;
+#[cfg(test)]
+pub(crate) mod model_check;
+pub mod net;
+pub mod planted;
+pub(crate) mod record;
+pub(crate) mod shell;
+pub mod simulated;
+pub(crate) mod time;

@@ -1,0 +1,8 @@
+//! The assembled member: its start and stop, its listeners, its HTTP routes and its background tasks.
+
+pub mod auto_compaction;
+mod founding;
+pub mod http;
+mod serving;
+pub(crate) mod store;
+mod tasks;

@@ -1,0 +1,55 @@
+//! What a request presents to identify its user, not yet verified.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{Extensions, HeaderMap, HeaderValue};
+
+use super::Identity;
+use super::state::ROOT;
+use crate::base::net::Connection;
+use crate::base::net::tls::Certificate;
+
+/// A token, a client certificate, both or neither. Has no `Debug`, so that a token cannot get into a log.
+#[derive(Clone, Default)]
+pub(crate) struct Credentials {
+    token: Option<HeaderValue>,
+    certificate: Option<Arc<Certificate>>,
+    /// In place of the others, once they have been verified.
+    user: Option<Identity>,
+}
+
+impl Credentials {
+    /// As in etcd, the certificate of a request that came through the JSON gateway identifies no user.
+    pub(crate) fn of(headers: &HeaderMap, extensions: &Extensions) -> Credentials {
+        let token = headers.get("token").or_else(|| headers.get(http::header::AUTHORIZATION)).cloned();
+        let certificate = extensions.get::<Connection>().and_then(|connection| connection.certificate.as_ref());
+        Credentials {
+            token,
+            certificate: certificate.filter(|_| !headers.contains_key("grpcgateway-accept")).cloned(),
+            user: None,
+        }
+    }
+
+    pub(crate) fn of_user(user: Identity) -> Credentials {
+        Credentials { user: Some(user), ..Credentials::default() }
+    }
+
+    /// For what the store does on its own. While auth is on, root exists and may do everything.
+    pub(crate) fn of_root() -> Credentials {
+        Credentials::of_user(Identity { name: Bytes::from_static(ROOT.as_bytes()), revision: u64::MAX })
+    }
+
+    pub(super) fn user(&self) -> Option<&Identity> {
+        self.user.as_ref()
+    }
+
+    pub(super) fn token(&self) -> Option<&[u8]> {
+        let token = self.token.as_ref()?.as_bytes();
+        Some(token.trim_prefix(b"Bearer "))
+    }
+
+    pub(super) fn common_name(&self) -> Option<Bytes> {
+        self.certificate.as_ref().map(|certificate| Bytes::copy_from_slice(certificate.common_name.as_bytes()))
+    }
+}
