@@ -56,3 +56,6 @@ impl NodeDeletion {
         current.is_none_or(|node| self.uid.as_deref() != Some(node.uid()))
     }
 }
+
+/// On a volume that was released under `Retain`, with the volume's UID: an administrator agrees that its data is deleted.
+pub const DELETE_DATA: &str = "fairlead.io/delete-data";

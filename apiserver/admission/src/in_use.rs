@@ -1,7 +1,7 @@
 //! StorageObjectInUseProtection: volumes, claims and their classes stay while somebody uses them.
 //!
-//! Unlike upstream's, it also keeps a saved file from ending the retention of a released volume. A provisioner deletes the data as
-//! soon as it sees that write, so no controller could step in.
+//! Unlike upstream's, it also asks for a confirmation before the retention of a released volume ends. A provisioner
+//! deletes the data as soon as it sees that write, so no controller could step in.
 //!
 //! A controller takes the finalizers away again. Source: k8s.io/kubernetes
 //! `plugin/pkg/admission/storage/storageobjectinuseprotection`.
@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use fairlead_api::status::Status;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::PersistentVolume;
+use fairlead_typed::well_known::DELETE_DATA;
 
 use super::{Plugin, Review};
 
@@ -20,20 +21,12 @@ const PROTECTED: [(&str, &str, &str); 3] = [
     ("storage.k8s.io", "volumeattributesclasses", "kubernetes.io/vac-protection"),
 ];
 
-const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
-
-/// Whether an update gives up a retained volume's data, although it was written for a volume that has a claim or is to get one.
-fn ends_retention_unawares(volume: &PersistentVolume, old: &PersistentVolume) -> bool {
+/// Whether an update gives up a retained volume's data without a confirmation. A saved file or a chart that says `Delete` makes
+/// the same request as an administrator who means it.
+fn ends_retention_unconfirmed(volume: &PersistentVolume, old: &PersistentVolume) -> bool {
     let is_retained = |each: &PersistentVolume| each.spec().persistent_volume_reclaim_policy() == "Retain";
-    if old.status().phase() != "Released" || !is_retained(old) || is_retained(volume) {
-        return false;
-    }
-    let claim_uid = old.spec().claim_ref().map_or("", |claim| claim.uid());
-    // The registry drops the written status only after admission.
-    let has_other_phase = volume.status().phase() != "Released";
-    let has_other_claim = claim_uid.is_empty() || volume.spec().claim_ref().is_none_or(|each| each.uid() != claim_uid);
-    let applied = volume.annotation(LAST_APPLIED).filter(|file| old.annotation(LAST_APPLIED) != Some(file));
-    has_other_phase || has_other_claim || applied.is_some_and(|file| file.contains(claim_uid))
+    let is_confirmed = volume.annotation(DELETE_DATA) == Some(old.uid());
+    old.status().phase() == "Released" && is_retained(old) && !is_retained(volume) && !is_confirmed
 }
 
 /// Adds finalizers to what is stored on.
@@ -48,12 +41,13 @@ impl Plugin for StorageObjectInUseProtection {
 
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         if let (Some(volume), Some(old), true) = (&review.object, &review.old, review.is_of("", "persistentvolumes"))
-            && ends_retention_unawares(PersistentVolume::from_ref(volume), PersistentVolume::from_ref(old))
+            && ends_retention_unconfirmed(PersistentVolume::from_ref(volume), PersistentVolume::from_ref(old))
         {
-            return Err(review.forbidden(
+            return Err(review.forbidden(&format!(
                 "the volume is Released, so this reclaim policy would delete its data at once. To use the data again, keep \
-                 Retain and remove spec.claimRef.uid. To delete it, change only the policy, with kubectl patch",
-            ));
+                 Retain and remove spec.claimRef.uid. To delete it, first set the annotation {DELETE_DATA}={}",
+                old.uid()
+            )));
         }
         for (group, resource, finalizer) in PROTECTED {
             let Some(object) = review.created(group, resource) else { continue };
@@ -87,26 +81,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_write_that_knows_of_the_release_ends_a_volumes_retention() {
-        let volume = |(phase, policy, uid, applied): (&str, &str, &str, &str)| {
+    async fn only_a_confirmed_write_ends_a_released_volumes_retention() {
+        let volume = |(phase, policy, confirmed): (&str, &str, &str)| {
             format!(
-                "{{apiVersion: v1, kind: PersistentVolume, metadata: {{name: a, annotations: {{{LAST_APPLIED}: '{applied}'}}}}, \
-                 spec: {{persistentVolumeReclaimPolicy: {policy}, claimRef: {{name: c, uid: '{uid}'}}}}, status: {{phase: {phase}}}}}"
+                "{{apiVersion: v1, kind: PersistentVolume, metadata: {{name: a, uid: u1, annotations: {{{DELETE_DATA}: '{confirmed}'}}}}, \
+                 spec: {{persistentVolumeReclaimPolicy: {policy}}}, status: {{phase: {phase}}}}}"
             )
         };
-        let retained = ("Released", "Retain", "u1", "");
+        let retained = ("Released", "Retain", "");
         for (old, new, is_refused) in [
-            (retained, ("Bound", "Delete", "u1", ""), true),
-            (retained, ("Pending", "Recycle", "u1", ""), true),
-            (retained, ("Released", "Delete", "", ""), true),
-            (retained, ("Released", "Delete", "u2", ""), true),
-            (retained, ("Released", "Delete", "u1", "uid: u1"), true),
-            (("Released", "Retain", "", ""), ("Released", "Delete", "", ""), true),
-            (retained, ("Released", "Delete", "u1", ""), false),
-            (retained, ("Released", "Delete", "u1", "a manifest"), false),
-            (retained, ("Bound", "Retain", "", "uid: u1"), false),
-            (("Released", "Retain", "u1", "uid: u1"), ("Released", "Delete", "u1", "uid: u1"), false),
-            (("Bound", "Retain", "u1", ""), ("Pending", "Delete", "u1", "uid: u1"), false),
+            (retained, ("Bound", "Delete", ""), true),
+            (retained, ("Pending", "Recycle", ""), true),
+            (retained, ("Released", "Delete", ""), true),
+            (retained, ("Released", "Delete", "u2"), true),
+            (retained, ("Released", "Delete", "u1"), false),
+            (retained, ("Bound", "Retain", ""), false),
+            (("Released", "Delete", ""), ("Released", "Delete", ""), false),
+            (("Bound", "Retain", ""), ("Bound", "Delete", ""), false),
         ] {
             let answer = said(&StorageObjectInUseProtection, &mut review(&volume(new), Some(&volume(old)))).await;
             assert_eq!(!answer.is_empty(), is_refused, "{old:?} to {new:?}: {answer}");

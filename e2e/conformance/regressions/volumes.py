@@ -7,6 +7,7 @@ from cases.volumes import mounted
 from notation import Refusal, case, eventually, has, merge, refused, same, table, y
 
 CLAIM = "accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}"
+DELETE = '{"spec": {"persistentVolumeReclaimPolicy": "Delete"}}'
 CSI = "csi: {driver: absent.example.com, volumeHandle: a}"
 ON_N1 = "nodeSelector: {kubernetes.io/hostname: n1}, terminationGracePeriodSeconds: 1"
 ANY_NODE = "nodeAffinity.required.nodeSelectorTerms: [{matchExpressions: [{key: absent, operator: DoesNotExist}]}]"
@@ -103,16 +104,18 @@ def _(t):
 def _(t):
     path, file = release_retained(t)
     without_status = {key: value for key, value in file.items() if key != "status"}
-    for verb in "apply", "replace":
+    for verb in "apply", "apply --server-side --force-conflicts", "replace":
         for each in file, without_status:
             refused(1, "would delete its data", lambda verb=verb, each=each: t.kubectl(f"{verb} -f -", each))
+    refused(1, "would delete its data", lambda: t.kubectl(f"patch {path} -p '{DELETE}'"))
     t.get(path, "spec.persistentVolumeReclaimPolicy: Retain")
 
 
 @case("volumes", "an administrator hands a retained volume to its provisioner")
 def _(t):
     path, _ = release_retained(t)
-    t.kubectl(f"""patch {path} -p '{{"spec": {{"persistentVolumeReclaimPolicy": "Delete"}}}}'""")
+    t.kubectl(f"annotate {path} fairlead.io/delete-data={t.get(path)['metadata']['uid']}")
+    t.kubectl(f"patch {path} -p '{DELETE}'")
     t.get(path, "spec.persistentVolumeReclaimPolicy: Delete, status.phase: Released")
 
 

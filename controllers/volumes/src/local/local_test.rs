@@ -145,10 +145,10 @@ async fn a_retained_volume_keeps_its_data_when_a_saved_file_brings_its_policy_ba
     cluster.edit::<PersistentVolume>(&name, |it| it.spec_mut().claim_ref_mut().set_uid("of-an-earlier-claim"));
     set_policy("Delete").await;
     cluster.advance(10).await;
-    assert!(requests(&cluster).is_empty() && has_event(&cluster, plan::ABANDONED));
+    assert!(requests(&cluster).is_empty() && has_event(&cluster, well_known::DELETE_DATA));
     cluster.edit::<PersistentVolume>(&name, |it| {
         let uid = it.uid().to_owned();
-        it.metadata_mut().annotations_mut().insert(plan::ABANDONED, uid);
+        it.metadata_mut().annotations_mut().insert(well_known::DELETE_DATA, uid);
     });
     cluster.advance(10).await;
     assert_eq!(requests(&cluster), [&*name]);

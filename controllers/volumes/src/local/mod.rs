@@ -15,6 +15,7 @@ use fairlead_client::typed::{Delta, Index, Lister};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use fairlead_typed::storage_v1::StorageClass;
+use fairlead_typed::well_known;
 
 #[cfg(test)]
 mod local_test;
@@ -186,7 +187,7 @@ impl Provisioner {
                 let message = format!(
                     "the data stays, because this volume was retained. To bind it again, remove spec.claimRef.uid. To \
                      delete the data, set the annotation {}={}",
-                    plan::ABANDONED,
+                    well_known::DELETE_DATA,
                     volume.uid()
                 );
                 self.recorder.record(&***volume, Severity::Warning, "VolumeKept", message);

@@ -6,6 +6,7 @@ use fairlead_typed::core_v1::{
     PersistentVolumeClaim, TopologySelectorLabelRequirement, TopologySelectorTerm, VolumeNodeAffinity,
 };
 use fairlead_typed::storage_v1::StorageClass;
+use fairlead_typed::well_known;
 
 pub(super) const PROVISIONER: &str = "fairlead.io/local";
 pub(super) const CLASS: &str = "local";
@@ -23,8 +24,6 @@ pub(super) const DELETE: &str = "Delete";
 pub(super) const DELETED: &str = "Deleted";
 /// On a claim, by the scheduler; on a volume, by the provisioner.
 pub(super) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
-/// On a volume, with its UID: the operator's word that the data may go.
-pub(super) const ABANDONED: &str = "fairlead.io/local-volume-abandoned";
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 const HOSTNAME: &str = "kubernetes.io/hostname";
@@ -55,7 +54,7 @@ pub(super) fn is_held(volume: &PersistentVolume) -> bool {
 /// Whether the data was retained when its claim went, and the operator has not given it up since. The binder gives such a
 /// volume a reason: a saved file can bring the policy `Delete` back, but it cannot change the status.
 pub(super) fn was_retained(volume: &PersistentVolume) -> bool {
-    !volume.status().reason().is_empty() && volume.annotation(ABANDONED) != Some(volume.uid())
+    !volume.status().reason().is_empty() && volume.annotation(well_known::DELETE_DATA) != Some(volume.uid())
 }
 
 /// Whether the binder may still release the volume. It gives a reason to one that it keeps `Pending`.
