@@ -150,7 +150,8 @@ impl Ask {
     /// All of the request's body, once there is memory to decode it.
     pub(crate) async fn read(&self, body: Body) -> Result<Bytes, Status> {
         let bytes = decode::read(body).await?;
-        self.share.reserve(&bytes, &header(&self.headers, CONTENT_TYPE).to_ascii_lowercase()).await?;
+        let content_type = header(&self.headers, CONTENT_TYPE).to_ascii_lowercase();
+        self.share.reserve(&self.info.group, &self.info.resource, &bytes, &content_type).await?;
         Ok(bytes)
     }
 

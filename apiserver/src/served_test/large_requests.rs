@@ -45,19 +45,27 @@ impl Plugin for Slow {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_large_bodies_wait_for_one_of_many_values_and_none_for_a_long_text() {
+async fn only_bodies_of_many_values_wait_for_a_slow_one_and_only_those_of_its_resource() {
     let server = Server::reviewed(|_| vec![Arc::new(Slow)]);
-    // Padded so that it could hold the whole budget.
-    let map = |values: usize, padding: usize| {
+    let object = |values: usize, text: &str| {
         let finalizers = vec![r#""a""#; values].join(",");
-        format!(r#"{{"metadata":{{"name":"a","finalizers":[{finalizers}]}},"data":{{"a":"{}"}}}}"#, "x".repeat(padding))
+        format!(r#"{{"metadata":{{"name":"a","finalizers":[{finalizers}],"annotations":{{"a":"{text}"}}}}}}"#)
     };
-    let (many, long, medium) = (map(5_000, 2 << 20), map(1, 2 << 20), map(5_000, 0));
-    for (bodies, codes) in [([&many, &many, &medium], [400, 429, 400]), ([&long, &long, &many], [400, 400, 400])] {
-        let request = "POST /api/v1/namespaces/default/configmaps";
-        let responses = join_all(bodies.map(|body| server.send(request, &JSON, body))).await;
-        assert_eq!(responses.iter().map(|response| response.code).collect::<Vec<_>>(), codes);
-    }
+    // With so many commas it could hold all values of its resource. It keeps 5,000 of them.
+    let many = object(5_000, &",".repeat(2 << 20));
+    let medium = object(5_000, "");
+    let long = object(1, &"x".repeat(2 << 20));
+    let requests = [
+        ("configmaps", &many, 400),
+        ("configmaps", &many, 429),
+        ("configmaps", &long, 400),
+        ("secrets", &many, 400),
+        ("secrets", &medium, 400),
+    ];
+    let responses = requests.map(async |(resource, body, _)| {
+        server.send(&format!("POST /api/v1/namespaces/default/{resource}"), &JSON, body).await.code
+    });
+    assert_eq!(join_all(responses).await, requests.map(|(_, _, code)| code));
 }
 
 #[tokio::test(start_paused = true)]
