@@ -12,12 +12,13 @@ use axum::body::{Body, to_bytes};
 use fairlead_api::schema::Registry;
 use fairlead_api::user::User;
 use fairlead_apiserver::api::{Answers, Api, Parts};
+use fairlead_apiserver::discovery;
 use fairlead_apiserver::handler::Handler as _;
-use fairlead_apiserver::registry::Stores;
-use fairlead_apiserver::registry::terms::Gate;
-use fairlead_apiserver::request::Info;
-use fairlead_apiserver::{discovery, storage};
-use fairlead_client::etcd::{Client, Options};
+use fairlead_apiserver_base::request::Info;
+use fairlead_apiserver_registry::registry::Stores;
+use fairlead_apiserver_registry::registry::terms::Gate;
+use fairlead_apiserver_storage::storage;
+use fairlead_etcd_client::{Client, Options};
 use futures::StreamExt as _;
 use http::Request;
 

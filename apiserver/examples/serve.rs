@@ -8,19 +8,19 @@
 
 use std::process::ExitCode;
 
-use fairlead_apiserver::config::{Command, Settings};
+use fairlead_apiserver::config::{Config, Request};
 use fairlead_apiserver::process::Process;
 use tokio_util::sync::CancellationToken;
 
 #[tokio::main]
 async fn main() -> ExitCode {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
-    let process = match Settings::parse(std::env::args_os().skip(1)) {
-        Ok(Command::Show(text)) => {
+    let process = match Config::parse(std::env::args_os().skip(1)) {
+        Ok(Request::Show(text)) => {
             print!("{text}");
             return ExitCode::SUCCESS;
         }
-        Ok(Command::Serve(settings)) => Process::with_settings(*settings).map_err(|error| error.to_string()),
+        Ok(Request::Serve(config)) => Process::build(*config).map_err(|error| error.to_string()),
         Err(error) => Err(error.to_string()),
     };
     let process = match process {

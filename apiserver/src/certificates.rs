@@ -213,11 +213,11 @@ impl Folder {
     }
 
     /// A client certificate for kubelets, which exists only in memory.
-    pub(crate) fn kubelet_client(&self) -> Result<fairlead_client::tls::Identity, Error> {
+    pub(crate) fn kubelet_client(&self) -> Result<fairlead_tls::client::Identity, Error> {
         let key = fairlead_tls::generate_key().map_err(|source| self.cannot_sign(source))?;
         let user = Use::Client { name: "kube-apiserver-kubelet-client", group: "system:masters" };
         let certificate = self.authority()?.sign(&user, &key).map_err(|source| self.cannot_sign(source))?;
-        Ok(fairlead_client::tls::Identity {
+        Ok(fairlead_tls::client::Identity {
             certificate: certificate.into_bytes(),
             key: key.serialize_pem().into_bytes(),
         })

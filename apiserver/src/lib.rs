@@ -1,6 +1,6 @@
 //! Fairlead's apiserver, as a library.
 //!
-//! This crate is the server: process, flags, filters, endpoints, discovery and aggregation. It re-exports the layers below it,
+//! This crate is the server: process, flags, filters, endpoints, discovery and aggregation. The layers below it are
 //! each a crate that depends only on those to its right:
 //!
 //! ```text
@@ -35,22 +35,10 @@ pub mod server;
 mod takeover;
 mod websocket;
 
-pub use fairlead_apiserver_auth::{audit, authn};
-pub use fairlead_apiserver_base::{answer, call, cluster_network, file, objects, remote, request, service, webhook};
-use fairlead_apiserver_base::{recover, refusal, timeline};
-pub use fairlead_apiserver_registry::{allocation, crd, registry};
-pub use fairlead_apiserver_storage::{cacher, storage};
-
-/// Admission plugins, webhooks and policies.
-pub mod admission {
-    pub use fairlead_apiserver_admission::{
-        AdminAccess, DeviceSelectors, Error, Expressions, HostOwnership, Operation, Parts, Plugin, Review, Rounds,
-        Step, Times, chain, check_types, covers_host, gateways_keeping_host, held_hosts, node_access,
-    };
-}
-
-/// Authorization, and the admission plugin that prevents privilege escalation through RBAC.
-pub mod authz {
-    pub use fairlead_apiserver_admission::escalation;
-    pub use fairlead_apiserver_auth::authz::*;
-}
+use fairlead_apiserver_admission as admission;
+use fairlead_apiserver_auth::{audit, authn, authz};
+use fairlead_apiserver_base::{
+    answer, call, cluster_network, objects, recover, refusal, remote, request, service, timeline, webhook,
+};
+use fairlead_apiserver_registry::{allocation, crd, registry};
+use fairlead_apiserver_storage::{cacher, storage};

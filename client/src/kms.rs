@@ -8,13 +8,12 @@ use std::fmt;
 use std::future::Future;
 use std::time::Duration;
 
+use fairlead_etcd_client::{Channel, ConnectOptions};
 use fairlead_proto::kms::key_management_service_client::KeyManagementServiceClient;
 use http::Uri;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 use tonic::{Code, Response, Status};
-
-use crate::etcd::{Channel, ConnectOptions};
 
 pub use fairlead_proto::kms::{DecryptRequest, EncryptRequest, EncryptResponse, StatusRequest, StatusResponse};
 

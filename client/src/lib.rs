@@ -1,6 +1,6 @@
 //! Clients of the house.
 //!
-//! [`etcd`] speaks etcd's gRPC API, to Fairlead's store as well as to etcd itself. [`rest`] speaks the Kubernetes API, and on
+//! [`rest`] speaks the Kubernetes API, and on
 //! it stand the parts that every component is made of: [`cache`] keeps objects at hand and tells what changes, [`workqueue`]
 //! says what to look at next, [`leader_election`] who may act, [`events`] tells people what happened.
 //!
@@ -27,7 +27,3 @@ pub mod rest;
 pub mod token_refresh;
 pub mod typed;
 pub mod workqueue;
-
-pub use fairlead_cause as cause;
-pub use fairlead_etcd_client as etcd;
-pub use fairlead_tls::client as tls;

@@ -60,7 +60,7 @@ impl Bucket {
     pub async fn take(&self) {
         let wait = self.reserve();
         if !wait.is_zero() {
-            let _step = crate::cause::timed("client rate limit", "");
+            let _step = fairlead_cause::timed("client rate limit", "");
             tokio::time::sleep(wait).await;
         }
     }

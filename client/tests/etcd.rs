@@ -6,7 +6,7 @@ mod support;
 
 use std::time::Duration;
 
-use fairlead_client::etcd::{
+use fairlead_etcd_client::{
     Channel, Client, Credentials, Error, Identity, Lost, Options, Tls, TlsOptions, Update, Watch, authpb, kv, pb,
 };
 use support::{Member, Proxy, free_address, options, within};

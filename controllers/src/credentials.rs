@@ -14,12 +14,16 @@ use fairlead_client::rest::{BoxError, Client, Config, Login, Options, Permit, To
 use tokio_util::task::TaskTracker;
 
 use crate::error::Error;
+use crate::namespace;
 use crate::resources::SERVICE_ACCOUNTS;
 
 const NAMESPACE: &str = "kube-system";
 
 /// How long a token is good for.
 const TOKEN_SECONDS: i64 = 3_600;
+
+/// How many times as often as others the namespace controller may ask: it lists every resource of every namespace that ends.
+const NAMESPACE_CONTROLLER_PACE: u32 = 20;
 
 /// Makes clients.
 #[derive(Clone)]
@@ -47,13 +51,14 @@ impl Clients {
         }
     }
 
-    /// The client of a controller, which may ask `pace` times as often as others where it has its own.
-    pub(crate) fn of(&self, account: &'static str, pace: u32) -> Result<Client, Error> {
+    /// The client of a controller.
+    pub(crate) fn of(&self, account: &'static str) -> Result<Client, Error> {
         let Some((config, options)) = &self.accounts else { return Ok(self.root().with_own_rate()) };
         // A new leader needs all tokens at once, and they would exceed a shared burst.
         let source = AccountTokens { client: self.root().with_own_rate(), account };
         // With a certificate too we would still be the manager.
-        let config = Config { identity: None, ..config.clone().with_login(Login::Tokens(Tokens(Arc::new(source)))) };
+        let config = Config { identity: None, login: Login::Tokens(Tokens(Arc::new(source))), ..config.clone() };
+        let pace = if account == namespace::ACCOUNT { NAMESPACE_CONTROLLER_PACE } else { 1 };
         let options = Options {
             user_agent: format!("{}/system:serviceaccount:{NAMESPACE}:{account}", options.user_agent),
             rate: options.rate * pace as f32,

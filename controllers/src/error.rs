@@ -1,4 +1,4 @@
-//! Why the controllers cannot run, or a look at a key came to nothing.
+//! Why the controllers cannot run.
 
 use fairlead_client::rest;
 
@@ -45,12 +45,12 @@ pub enum Error {
         #[source]
         source: fairlead_client::controller::Error,
     },
+    /// A controller of this crate cannot start or go on.
+    #[error(transparent)]
+    Builtin(#[from] fairlead_client::controller::Error),
     /// A part has panicked: a bug, and no reason to go on without it.
     #[error("{0} has panicked")]
     Panicked(&'static str),
-    /// Something is not as it should be; looking again may help.
-    #[error("{0}")]
-    NotYet(String),
 }
 
 impl From<fairlead_component::Error> for Error {

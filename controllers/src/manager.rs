@@ -12,18 +12,18 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use fairlead_client::controller::Context;
 use fairlead_client::rest::{self, Client, Options, Permit};
-use fairlead_component::{Candidate, Server};
+use fairlead_component::{Candidate, Metrics, Server, Takeover};
 use fairlead_task::SpawnBoxed as _;
+use futures::TryFutureExt as _;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::config::{Config, Extended, ListenerLimits};
-use crate::context::Context;
+use crate::config::Config;
 use crate::credentials::Clients;
 use crate::error::Error;
-use crate::metrics::Metrics;
 use crate::policy_status::{self, TypeCheck};
 use crate::{cluster_role, garbage_collector, namespace, root_ca, service_account, service_account_token};
 
@@ -33,24 +33,33 @@ const USER_AGENT: &str = concat!("kube-controller-manager/v1.36 fairlead/", env!
 type Running = Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
 
 /// A controller's start.
-type Start = fn(Context) -> Running;
+type Start = fn(Context, &Manager) -> Running;
 
 /// Upstream's names, and what runs.
 const CONTROLLERS: [(&str, Start); 7] = [
-    ("serviceaccount-token-controller", |context| Box::pin(service_account_token::run(context))),
-    ("serviceaccount-controller", |context| Box::pin(service_account::run(context))),
-    ("root-ca-certificate-publisher-controller", |context| Box::pin(root_ca::run(context))),
-    ("clusterrole-aggregation-controller", |context| Box::pin(cluster_role::run(context))),
-    ("namespace-controller", |context| Box::pin(namespace::run(context))),
-    ("garbage-collector-controller", |context| Box::pin(garbage_collector::run(context))),
-    ("validatingadmissionpolicy-status-controller", |context| Box::pin(policy_status::run(context))),
+    ("serviceaccount-token-controller", |context, manager| {
+        Box::pin(service_account_token::run(context, Arc::clone(&manager.config)))
+    }),
+    ("serviceaccount-controller", |context, _| Box::pin(service_account::run(context).err_into())),
+    ("root-ca-certificate-publisher-controller", |context, manager| {
+        Box::pin(root_ca::run(context, manager.config.root_ca.clone()))
+    }),
+    ("clusterrole-aggregation-controller", |context, _| Box::pin(cluster_role::run(context).err_into())),
+    ("namespace-controller", |context, manager| {
+        Box::pin(namespace::run(context, manager.config.concurrent_namespace_syncs).err_into())
+    }),
+    ("garbage-collector-controller", |context, manager| {
+        Box::pin(garbage_collector::run(context, manager.config.concurrent_gc_syncs).err_into())
+    }),
+    ("validatingadmissionpolicy-status-controller", |context, manager| {
+        Box::pin(policy_status::run(context, manager.type_check).err_into())
+    }),
 ];
 
 /// The controllers of a cluster, in one of its replicas.
 #[derive(Debug)]
 pub struct Manager {
     config: Arc<Config>,
-    extended: Extended,
     metrics: Arc<Metrics>,
     clients: Clients,
     /// With its own connections, so that no load delays a renewal.
@@ -69,27 +78,9 @@ impl Manager {
     /// Reads what the settings name, and binds the port. Must be called within a runtime.
     ///
     /// # Errors
-    /// When a file cannot be used, or the port is taken.
-    pub fn build(config: Config) -> Result<Manager, Error> {
-        Manager::build_with_limits(config, ListenerLimits::default())
-    }
-
-    /// Like [`Manager::build`], with restrictions on the port that serves health and metrics.
-    ///
-    /// # Errors
-    /// When a file cannot be used, or the port is taken.
-    pub fn build_with_limits(config: Config, limits: ListenerLimits) -> Result<Manager, Error> {
-        let mut extended = Extended::default();
-        extended.limits = limits;
-        Manager::build_extended(config, extended)
-    }
-
-    /// Like [`Manager::build`], with all further settings.
-    ///
-    /// # Errors
     /// When flags contradict each other, a file cannot be used, or the port is taken.
-    pub fn build_extended(mut config: Config, extended: Extended) -> Result<Manager, Error> {
-        extended.validate().map_err(Error::Flags)?;
+    pub fn build(mut config: Config) -> Result<Manager, Error> {
+        config.controller_settings.validate().map_err(Error::Flags)?;
         config.leader_election.check()?;
         let api = rest::Config::of_component(config.kubeconfig.as_deref(), config.master.as_deref())?;
         if api.server.starts_with("http://") {
@@ -112,9 +103,9 @@ impl Manager {
         let root = Client::new(api.clone(), options.clone())?;
         let election_client = Client::new(api.clone(), Options { rate: 0.0, ..options.clone() })?;
         let accounts = config.use_service_account_credentials.then_some((api, options));
-        let server = Server::bind(&config.serving, extended.limits.clone(), Arc::clone(&metrics))?;
+        let server = Server::bind(&config.serving, config.limits.clone(), Arc::clone(&metrics))?;
         let clients = Clients { root, accounts, permit: None, writes: TaskTracker::new() };
-        Ok(Manager { config: Arc::new(config), extended, metrics, clients, election_client, server, type_check: None })
+        Ok(Manager { config: Arc::new(config), metrics, clients, election_client, server, type_check: None })
     }
 
     /// The same over clients that are there, without a port.
@@ -122,15 +113,7 @@ impl Manager {
     pub(crate) fn over(config: Config, root: Client, election_client: Client) -> Manager {
         let metrics = Arc::new(Metrics::new().unwrap());
         let clients = Clients { root, accounts: None, permit: None, writes: TaskTracker::new() };
-        Manager {
-            config: Arc::new(config),
-            extended: Extended::default(),
-            metrics,
-            clients,
-            election_client,
-            server: None,
-            type_check: None,
-        }
+        Manager { config: Arc::new(config), metrics, clients, election_client, server: None, type_check: None }
     }
 
     /// The same with somebody who can check the expressions of policies.
@@ -155,7 +138,7 @@ impl Manager {
             client: &self.election_client,
             metrics: &self.metrics,
         };
-        let result = candidate.run_with_takeover(true, &shutdown, |permit, stop| self.lead(permit, stop)).await;
+        let result = candidate.run(Takeover::Early, &shutdown, |permit, stop| self.lead(permit, stop)).await;
         serving.shutdown().await;
         result
     }
@@ -164,17 +147,21 @@ impl Manager {
     async fn lead(&self, permit: Option<Arc<dyn Permit>>, stop: CancellationToken) -> Result<(), Error> {
         let clients = Clients { permit, writes: TaskTracker::new(), ..self.clients.clone() };
         let ours = stop.child_token();
-        let mut context = Context::new(Arc::clone(&self.config), Arc::clone(&self.metrics), clients, ours.clone());
-        context.type_check = self.type_check;
+        let accounts = clients.clone();
+        let context = Context::new(clients.root(), ours.clone())
+            .with_accounts(move |account| accounts.of(account).map_err(Into::into))
+            .with_metrics(Arc::<Metrics>::clone(&self.metrics));
         let mut running = JoinSet::new();
         for (name, start) in CONTROLLERS.into_iter().filter(|(name, _)| self.config.runs(name)) {
             tracing::info!(controller = name, "starting a controller");
-            let controller = start(context.clone());
+            let controller = start(context.clone(), self);
             running.spawn_boxed(async move { (name, controller.await) });
         }
-        for (name, start) in self.extended.controllers().into_iter().filter(|(name, _)| self.config.runs(name)) {
+        for (name, start) in
+            self.config.controller_settings.controllers().into_iter().filter(|(name, _)| self.config.runs(name))
+        {
             tracing::info!(controller = name, "starting a controller");
-            let controller = start(context.typed.clone());
+            let controller = start(context.clone());
             running.spawn_boxed(async move {
                 (name, controller.await.map_err(|source| Error::Controller { name, source }))
             });
@@ -198,7 +185,9 @@ impl Manager {
         }
         // Controllers that their flags disable return at once. If all do, the term goes on all the same.
         ours.cancelled().await;
-        context.ended().await;
+        context.stopped().await;
+        clients.writes.close();
+        clients.writes.wait().await;
         result
     }
 }

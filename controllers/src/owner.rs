@@ -59,7 +59,7 @@ impl Owner {
     }
 
     /// As it stands in an object.
-    pub fn to_reference(&self) -> Value {
+    pub(crate) fn to_reference(&self) -> Value {
         let mut map = Map::new();
         for (field, text) in
             [("apiVersion", &self.api_version), ("kind", &self.kind), ("name", &self.name), ("uid", &self.uid)]

@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use fairlead_nodeagent::{ArchiveFile, ArchiveImage, busybox_files, write_archive};
+use fairlead_image::{ArchiveFile, ArchiveImage, busybox_files, write_archive};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
@@ -35,7 +35,7 @@ pub(crate) fn write_image(archive: &Path, name: &str, page: &str) {
 /// Why the tests with containers cannot run.
 pub(crate) fn obstacle() -> Option<String> {
     let is_dynamic = |path: PathBuf| fs::read(path).unwrap()[..4096].windows(4).any(|window| window == b"/ld-");
-    match fairlead_nodeagent::probe() {
+    match fairlead_runtime::probe() {
         Err(reason) => Some(reason),
         Ok(()) if find("busybox").is_none_or(is_dynamic) => Some("there is no statically linked busybox".to_owned()),
         Ok(()) => find("kubectl").is_none().then(|| "there is no kubectl".to_owned()),

@@ -20,7 +20,7 @@ use audit::Audit;
 use crowd::Crowd;
 use fairlead_chaos_tests::cluster::process::{Apiserver, Cluster, Config, Plane};
 use fairlead_chaos_tests::cluster::proxy::{LinkState, OUTSIDE};
-use fairlead_client::etcd;
+use fairlead_etcd_client as etcd;
 use told::State;
 use writer::Writer;
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use fairlead_chaos_tests::cluster::process::Port;
-use fairlead_client::etcd::kv;
+use fairlead_etcd_client::kv;
 use fairlead_proto::etcd::etcdserverpb as pb;
 use rustix::process::Signal;
 use serde_json::{Value, json};

@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use fairlead_apiserver_base::remote::Remote;
 use fairlead_apiserver_base::remote::mock::{Ca, Leaf};
 use fairlead_chaos_tests::cluster::process::{Cluster, Config, Port};
-use fairlead_client::etcd::{Client, Options, kv};
+use fairlead_etcd_client::{Client, Options, kv};
 use http::Request;
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use fairlead_apiserver::storage::compactor::Compactor;
-use fairlead_apiserver::storage::conformance::{ThingCodec, thing};
-use fairlead_apiserver::storage::etcd::Etcd;
-use fairlead_apiserver::storage::{
+use fairlead_apiserver_storage::storage::compactor::Compactor;
+use fairlead_apiserver_storage::storage::conformance::{ThingCodec, thing};
+use fairlead_apiserver_storage::storage::etcd::Etcd;
+use fairlead_apiserver_storage::storage::{
     At, Collection, Direct, Error, Event, ListOptions, Storage, WatchFrom, WatchOptions, update,
 };
 use fairlead_chaos_tests::cluster::process::Target;
-use fairlead_client::etcd::{Client, kv};
+use fairlead_etcd_client::{Client, kv};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 

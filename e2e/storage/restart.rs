@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use fairlead_apiserver::cacher::{Cacher, Config, Digest, Stats};
-use fairlead_apiserver::storage::conformance::{ThingCodec, thing};
-use fairlead_apiserver::storage::etcd::Etcd;
-use fairlead_apiserver::storage::update::{Intent, Preconditions, guaranteed_update};
-use fairlead_apiserver::storage::{
+use fairlead_apiserver_storage::cacher::{Cacher, Config, Digest, Stats};
+use fairlead_apiserver_storage::storage::conformance::{ThingCodec, thing};
+use fairlead_apiserver_storage::storage::etcd::Etcd;
+use fairlead_apiserver_storage::storage::update::{Intent, Preconditions, guaranteed_update};
+use fairlead_apiserver_storage::storage::{
     At, Collection, Direct, Error, Event, ListOptions, Object, Storage, WatchFrom, WatchOptions,
 };
 use tokio::time::{sleep, timeout};

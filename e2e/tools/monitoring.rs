@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
 use fairlead_chaos_tests::page;
-use fairlead_client::etcd::kv;
+use fairlead_etcd_client::kv;
 use fairlead_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
 use regex::Regex;
 use serde_json::{Value, json};

@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use fairlead_api::object::{Map, Object};
 use fairlead_chaos_tests::cluster::process::Port;
-use fairlead_client::etcd::{self, kv};
 use fairlead_client::rest::{Api, Event, ListOptions, Resource, Selection, Watch};
+use fairlead_etcd_client::{self as etcd, kv};
 use tokio::time::{sleep, timeout};
 
 use super::stage::{Make, Stage};

@@ -9,10 +9,11 @@ use std::time::{Duration, SystemTime};
 use fairlead_client::clock::Clock;
 use fairlead_client::events::{self, Recorder};
 use fairlead_client::rest::{self, Client, Options};
+use fairlead_cni::{Attachment, PluginList};
 use fairlead_cri::Runtime;
 use fairlead_errors::chain;
+use fairlead_net::Network;
 use fairlead_net::data_plane::{Access, Launch, Log};
-use fairlead_net::{Attachment, Network, PluginList};
 use fairlead_pods::{Dependencies, PodManager};
 use fairlead_runtime::Embedded;
 use fairlead_server::{Server, ServingCertificate};
@@ -174,11 +175,6 @@ impl Agent {
         let client = shared.clients.heartbeat.clone();
         agent.add_once_joined(&shared.joined, async move { node::watch_nodes(&client, subscribers).await });
         Ok(agent)
-    }
-
-    /// The embedded runtime, if it is in use. Its `remove_all` removes the containers that [`Agent::run`] leaves running.
-    pub fn embedded_runtime(&self) -> Option<Arc<Embedded>> {
-        self.embedded.clone()
     }
 
     /// Runs until `shutdown`. Containers and the data plane process keep running, and the next agent takes them over.

@@ -32,7 +32,6 @@ mod reset;
 pub use agent::Agent;
 pub use certificate::machine_key::{key_id, stored_key_id};
 pub use config::{Config, Request, parse, usage};
-pub use fairlead_runtime::{ArchiveFile, ArchiveImage, Embedded, busybox_files, probe, shim_main, write_archive};
 #[cfg(fuzzing)]
 #[doc(hidden)]
 pub use logind::bus::parse_message;

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_apiserver::admission::check_types;
-use fairlead_apiserver::config::{Command, Settings};
+use fairlead_apiserver::config::{Config, Request};
 use fairlead_apiserver::process::Process;
+use fairlead_apiserver_admission::check_types;
 use fairlead_assembly::{ApiserverFlags, ManagerFlags, NodeFlags};
 use fairlead_client::rest::{self, Client, Options};
 use fairlead_controllers::Manager;
@@ -172,7 +172,7 @@ impl Components {
             let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
             let url = format!("https://{}", free.during("find a free port")?);
             let config = store_settings(&url, directory, tls.clone(), builder).during("configure the store")?;
-            match Store::build(config).await {
+            match Store::build(config, fairlead_store::Seams::real()).await {
                 Err(fairlead_store::Error::Net(_)) if attempts < BIND_ATTEMPTS => attempts += 1,
                 built => break (built.during("start the store")?, url),
             }
@@ -239,12 +239,12 @@ impl Components {
             // Only the members have the classes that say whether a claim may grow.
             flags.set("disable-admission-plugins", "PersistentVolumeClaimResize");
         }
-        let Command::Serve(settings) = Settings::parse(flags.args()).during("configure the apiserver")? else {
+        let Request::Serve(config) = Config::parse(flags.args()).during("configure the apiserver")? else {
             return Err(not_settings("apiserver"));
         };
         let runtime = self.runtimes.apiserver.clone();
         let _entered = runtime.enter();
-        let process = Process::with_settings(*settings).during("start the apiserver")?;
+        let process = Process::build(*config).during("start the apiserver")?;
         let port = process.address().port();
         self.spawn("apiserver", |stop| async move {
             let drained = async {
@@ -261,7 +261,7 @@ impl Components {
     }
 
     fn start_controllers(&mut self, builder: &Builder, pki: &Pki, kubeconfig: &Path) -> Result<(), Error> {
-        use fairlead_controllers::config::{Request, parse_all};
+        use fairlead_controllers::config::{Request, parse};
         let mut flags = single_replica(pki);
         if pki.is_like_server {
             flags.separate_identities();
@@ -272,12 +272,12 @@ impl Components {
             flags.joining_nodes().cluster_cidr(&builder.ranges[0]);
         }
         let flags = flags.extend(&pki.signing_flags().args()).kubeconfig(kubeconfig).without_port().args();
-        let (Request::Serve(config, _), extended) = parse_all(flags).during("configure the controllers")? else {
+        let Request::Serve(config, _) = parse(flags).during("configure the controllers")? else {
             return Err(not_settings("controller manager"));
         };
         let runtime = self.runtimes.controllers.clone();
         let _entered = runtime.enter();
-        let manager = Manager::build_extended(*config, extended).during("start the controllers")?;
+        let manager = Manager::build(*config).during("start the controllers")?;
         self.spawn("controller manager", |stop| manager.checking_types(check_types).run(stop));
         Ok(())
     }

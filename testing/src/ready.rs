@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use fairlead_client::cache::InformerOptions;
 use fairlead_client::rest::{Client, ListOptions};
-use fairlead_client::tls::{Trust, client_config};
 use fairlead_client::typed::{Api, Informer};
 use fairlead_http::Body;
+use fairlead_tls::client::{Trust, client_config};
 use fairlead_typed::ResourceKind;
 use fairlead_typed::core_v1::{ConfigMap, Node, ServiceAccount};
 use http_body_util::BodyExt as _;
@@ -35,7 +35,7 @@ impl Pki {
         let trust = Trust::Authorities(self.authority.certificate().as_bytes());
         let admin = self.client("kubernetes-admin", crate::pki::MASTERS)?;
         let identity =
-            fairlead_client::tls::Identity { certificate: admin.certificate.into_bytes(), key: admin.key.into_bytes() };
+            fairlead_tls::client::Identity { certificate: admin.certificate.into_bytes(), key: admin.key.into_bytes() };
         let tls = Arc::new(client_config(trust, Some(&identity), &[b"http/1.1"]).during(CONNECT)?);
         let mut checks = String::new();
         let poll = async {

@@ -62,7 +62,6 @@ impl Times {
     }
 
     /// A step begins.
-    #[doc(hidden)]
     pub fn begin(&self, step: Step, operation: Operation) -> Watch<'_> {
         let now = Instant::now();
         Watch { times: self, what: (step, operation), begun: now, lap: now }
@@ -70,7 +69,6 @@ impl Times {
 }
 
 /// Measures one step.
-#[doc(hidden)]
 pub struct Watch<'t> {
     times: &'t Times,
     what: (Step, Operation),
@@ -80,7 +78,6 @@ pub struct Watch<'t> {
 
 impl Watch<'_> {
     /// Like `lap`, and adds the plugin's time to the request's timeline.
-    #[doc(hidden)]
     pub fn step(&mut self, at: usize, plugin: &'static str, is_refused: bool) {
         let start = self.lap;
         self.lap(at, plugin, is_refused);
@@ -89,7 +86,6 @@ impl Watch<'_> {
     }
 
     /// The reviewer at this place of the chain has had its say.
-    #[doc(hidden)]
     pub fn lap(&mut self, at: usize, name: &str, is_refused: bool) {
         let (now, families) = (Instant::now(), &self.times.families);
         let histogram = self.times.plugins[at].of(&families.plugin_seconds, Some(name), self.what, is_refused);
@@ -98,7 +94,6 @@ impl Watch<'_> {
     }
 
     /// The step is over.
-    #[doc(hidden)]
     pub fn end(self, is_refused: bool) {
         let histogram = self.times.steps.of(&self.times.families.step_seconds, None, self.what, is_refused);
         histogram.observe((self.lap - self.begun).as_secs_f64());

@@ -1,6 +1,4 @@
 //! The apiserver's authentication ([`authn`]), authorization ([`authz`]) and audit log ([`audit`]).
-//!
-//! Use it through `fairlead-apiserver`; items marked `#[doc(hidden)]` are for the layers above only.
 
 pub mod audit;
 pub mod authn;

@@ -26,7 +26,6 @@ pub fn set_dialer(dialer: Dialer) -> io::Result<()> {
 }
 
 /// The dialer's connection to a pod or a Service; `None` if an ordinary one is to be made.
-#[doc(hidden)]
 pub fn dial(host: &str, port: u16) -> Option<Dialing> {
     DIALER.get()?(SocketAddr::new(host.parse().ok()?, port))
 }

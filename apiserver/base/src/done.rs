@@ -9,7 +9,6 @@ pub struct Done(Arc<AtomicBool>);
 
 impl Done {
     /// A signal that sets `flag`.
-    #[doc(hidden)]
     pub fn new(flag: Arc<AtomicBool>) -> Done {
         Done(flag)
     }

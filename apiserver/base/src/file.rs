@@ -53,7 +53,6 @@ impl BadFile {
     ///
     /// # Errors
     /// The complaints.
-    #[doc(hidden)]
     pub fn unless_none(complaints: Vec<field::Error>) -> Result<(), BadFile> {
         if complaints.is_empty() { Ok(()) } else { Err(BadFile::Invalid(complaints)) }
     }
@@ -63,7 +62,6 @@ impl BadFile {
 ///
 /// # Errors
 /// [`BadFile::Yaml`] and [`BadFile::Fields`].
-#[doc(hidden)]
 pub fn document(text: &[u8]) -> Result<Map<String, Value>, BadFile> {
     let converted = yaml::to_json(text)?;
     match converted.duplicates {
@@ -76,7 +74,6 @@ pub fn document(text: &[u8]) -> Result<Map<String, Value>, BadFile> {
 ///
 /// # Errors
 /// All but [`BadFile::Invalid`].
-#[doc(hidden)]
 pub fn read<C: DeserializeOwned>(text: &[u8], kind: &str, versions: &[&str]) -> Result<C, BadFile> {
     let mut fields = document(text)?;
     let mut take = |name| match fields.remove(name) {
@@ -96,7 +93,6 @@ pub fn read<C: DeserializeOwned>(text: &[u8], kind: &str, versions: &[&str]) -> 
 ///
 /// # Errors
 /// When the content does not fit the type.
-#[doc(hidden)]
 pub fn decode<C: DeserializeOwned>(content: Value) -> Result<C, serde_json::Error> {
     C::deserialize(null::NullAsZero(content))
 }

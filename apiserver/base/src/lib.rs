@@ -1,6 +1,6 @@
 //! What every layer of the apiserver uses: the parsed request, access to objects, outbound HTTP, configuration files and metrics.
 //!
-//! Depends on no other layer. Use it through `fairlead-apiserver`; items marked `#[doc(hidden)]` are for the other layers only.
+//! Depends on no other layer.
 
 pub mod answer;
 pub mod attributes;

@@ -24,24 +24,31 @@ pub struct Summary {
 }
 
 /// A write that the store has applied, or may have.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Written<'a> {
     /// 0 if the outcome is unknown.
     pub revision: u64,
     /// The revision that it replaced; 0 for a new object.
     pub previous: u64,
+    /// Whether it removed the object.
     pub is_deleted: bool,
     /// When the store responded.
     pub end: Instant,
+    /// The object's kind.
     pub kind: &'a GroupVersionKind,
+    /// The resource's plural name.
     pub resource: &'a str,
+    /// Empty for the object itself.
     pub subresource: &'a str,
+    /// Empty for a cluster-scoped object.
     pub namespace: &'a str,
+    /// The object's name.
     pub name: &'a str,
+    /// Who wrote.
     pub user: &'a User,
     /// Has no id if the apiserver itself writes.
     pub call: &'a Call,
+    /// What changed.
     pub summary: &'a Summary,
 }
 

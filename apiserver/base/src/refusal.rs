@@ -15,7 +15,6 @@ pub fn sanitized(text: &str) -> String {
 
 impl Attributes {
     /// Why this user may not do this.
-    #[doc(hidden)]
     pub fn refusal(&self, reason: &str) -> Status {
         let Attributes { user, verb, target } = self;
         let user = quote(&user.name);

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fairlead_client::tls::{self, Identity, Trust};
 use fairlead_http::{Body, Stream};
+use fairlead_tls::client::{self as tls, Identity, Trust};
 use http::{HeaderValue, Request, Response, Uri, header};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
@@ -242,14 +242,12 @@ async fn handshake(stream: Stream) -> hyper::Result<Connection> {
 }
 
 #[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
-#[allow(clippy::unwrap_used, reason = "test support")]
+#[allow(clippy::unwrap_used, missing_docs, reason = "test support")]
 pub mod mock;
 #[cfg(test)]
 mod pool_test;
 
 #[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
 #[allow(clippy::unwrap_used, reason = "test support")]
 pub mod testing {
     //! An HTTPS server that answers as a function wants.

@@ -13,7 +13,7 @@ use rand::seq::SliceRandom;
 use crate::objects::Objects;
 
 const SERVICES: GroupResource = GroupResource::of("", "services");
-#[doc(hidden)]
+/// The resource of EndpointSlices.
 pub const SLICES: GroupResource = GroupResource::of("discovery.k8s.io", "endpointslices");
 const NAME_LABEL: &str = "kubernetes.io/service-name";
 
@@ -43,13 +43,11 @@ fn no(why: impl fmt::Display) -> Unreachable {
 }
 
 /// Whether a slice has endpoints of this Service, if it is in its namespace.
-#[doc(hidden)]
 pub fn is_of(slice: &Object, service: &str) -> bool {
     slice.labels().any(|label| label == (NAME_LABEL, service))
 }
 
 /// The name of the port that a Service has under this number.
-#[doc(hidden)]
 pub fn port_name(service: &Object, port: u16) -> Option<String> {
     let ports = service.fields.map("spec")?.list("ports").iter().filter_map(Value::as_map);
     let mut found = ports.filter(|each| each.get("port").and_then(Value::as_int) == Some(i64::from(port)));
@@ -57,7 +55,6 @@ pub fn port_name(service: &Object, port: u16) -> Option<String> {
 }
 
 /// The slices of a Service's endpoints.
-#[doc(hidden)]
 pub async fn slices(objects: &dyn Objects, namespace: &str, name: &str) -> Result<Vec<Slice>, Status> {
     let all = objects.list(&SLICES, namespace).await?;
     let of_service = all.into_iter().filter(|slice| is_of(slice, name));
@@ -66,7 +63,6 @@ pub async fn slices(objects: &dyn Objects, namespace: &str, name: &str) -> Resul
 
 /// Endpoints of one family that listen on the same ports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Slice {
     family: String,
     /// Names and numbers.
@@ -95,7 +91,6 @@ impl Slice {
     }
 
     /// Whether anybody listens on a port of this name.
-    #[doc(hidden)]
     pub fn serves(&self, port: &str) -> bool {
         !self.ready.is_empty() && self.ports.iter().any(|(name, _)| name == port)
     }
@@ -140,7 +135,6 @@ pub async fn resolve(
 ///
 /// # Errors
 /// The URL, and why its Service cannot be reached.
-#[doc(hidden)]
 pub async fn of_webhook(
     objects: &dyn Objects,
     client: &Map,

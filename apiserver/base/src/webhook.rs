@@ -105,9 +105,10 @@ fn kubeconfig(path: &Path) -> Result<Map, Error> {
 
 /// Who we are to somebody: a certificate with its key in PEM, and a header.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct Identity {
+    /// The certificate and its key.
     pub pair: Option<(Vec<u8>, Vec<u8>)>,
+    /// The `Authorization` header.
     pub authorization: Option<HeaderValue>,
 }
 
@@ -152,7 +153,6 @@ impl Config<'_> {
 
 /// Who we are, by whom we talk to: users of a kubeconfig are named after hosts, as in `*.svc`.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct Identities {
     by_host: HashMap<String, Identity>,
     /// To whom no name fits.
@@ -297,8 +297,7 @@ impl Webhook {
 }
 
 #[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
-#[allow(clippy::unwrap_used, reason = "test support")]
+#[allow(clippy::unwrap_used, missing_docs, reason = "test support")]
 pub mod testing {
     //! A kubeconfig file for a server of a test.
 

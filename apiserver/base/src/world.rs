@@ -37,7 +37,6 @@ impl World for Real {
 }
 
 /// A uid: a UUID of version 4.
-#[doc(hidden)]
 pub fn uid(world: &dyn World) -> String {
     let random = world.random();
     let marked = (random & !(0xf << 76) & !(0x3 << 62)) | (0x4 << 76) | (0x2 << 62);
@@ -46,7 +45,6 @@ pub fn uid(world: &dyn World) -> String {
 }
 
 /// A name that begins with a prefix. Source: apiserver `pkg/storage/names/generate.go`.
-#[doc(hidden)]
 pub fn name(world: &dyn World, prefix: &str) -> String {
     let end = (0..=prefix.len().min(PREFIX_LETTERS_MAX)).rev().find(|end| prefix.is_char_boundary(*end));
     let mut name = prefix[..end.unwrap_or_default()].to_owned();
@@ -59,8 +57,8 @@ pub fn name(world: &dyn World, prefix: &str) -> String {
     name
 }
 
+/// A world for tests.
 #[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
 pub mod testing {
     use std::sync::atomic::{AtomicU64, Ordering};
 

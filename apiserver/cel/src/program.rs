@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use crate::ast::{Expr, Literal, Node};
+use crate::ast::Expr;
 use crate::check::{Checked, Meaning};
 use crate::code::{self, Code};
 use crate::cost::estimate::Estimate;
@@ -57,14 +57,6 @@ impl Program {
     /// Whether it reads this field of a variable, by name.
     pub fn reads(&self, variable: &str, field: &str) -> bool {
         self.expr.node.reads(variable, field)
-    }
-
-    /// The text that it is, if it is nothing else.
-    pub fn as_literal(&self) -> Option<&str> {
-        match &self.expr.node {
-            Node::Literal(Literal::String(text)) => Some(text),
-            _ => None,
-        }
     }
 
     /// What running it costs at most, where all variables are of this schema.

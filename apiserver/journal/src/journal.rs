@@ -195,7 +195,7 @@ pub fn timeline(method: &Method, path: &str, headers: &HeaderMap) -> Timeline {
             "user-agent" => &mut timeline.agent,
             "kubectl-session" => &mut timeline.session,
             "kubectl-command" => &mut timeline.command,
-            fairlead_client::cause::HEADER => &mut timeline.cause,
+            fairlead_cause::HEADER => &mut timeline.cause,
             _ => continue,
         };
         field.get_or_insert_with(|| value.clone());

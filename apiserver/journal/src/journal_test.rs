@@ -12,7 +12,7 @@ use fairlead_api::user::User;
 use fairlead_apiserver_base::call::Call;
 use fairlead_apiserver_base::recorder::{Summary, Written};
 use fairlead_apiserver_base::timeline::Timeline;
-use fairlead_client::cause;
+use fairlead_cause as cause;
 use fairlead_journal::{Cause, Gap, GapReason, Page, Query};
 use serde_json::{Value, json};
 use tokio::time::Instant;

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use fairlead_apiserver_base::remote::Remote;
-use fairlead_client::etcd::{BoxError, Client, kv};
+use fairlead_etcd_client::{BoxError, Client, kv};
 use fairlead_http::Body;
 use fairlead_journal::{Gap, GapReason, PATH, Page, Query};
 use futures::{StreamExt as _, stream};

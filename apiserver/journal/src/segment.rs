@@ -154,7 +154,7 @@ impl Encoder {
         (record.is_deleted, record.is_trusted) = (written.is_deleted, draft.is_trusted);
         record.audit_id += clipped(&written.call.id);
         let cause = header(&timeline.cause);
-        record.cause += if cause.len() > fairlead_client::cause::HEADER_BYTES_MAX { "(too long)" } else { cause };
+        record.cause += if cause.len() > fairlead_cause::HEADER_BYTES_MAX { "(too long)" } else { cause };
         message::encode(2, record, segment);
     }
 }

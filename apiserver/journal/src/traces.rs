@@ -10,7 +10,7 @@ use fairlead_api::user::{MASTERS, User};
 use fairlead_apiserver_base::call::Call;
 use fairlead_apiserver_base::request::Info;
 use fairlead_apiserver_base::{file, timeline};
-use fairlead_client::etcd::with_traceparent;
+use fairlead_etcd_client::with_traceparent;
 use fairlead_http::Body;
 use fairlead_otlp::{Exporter, Span};
 use fairlead_task::BoxFuture;

@@ -1,6 +1,4 @@
 //! The apiserver's [`registry`], which creates, updates and deletes objects, with Service [`allocation`] and the serving of CRDs ([`crd`]).
-//!
-//! Use it through `fairlead-apiserver`; items marked `#[doc(hidden)]` are for the layers above only.
 
 pub mod allocation;
 pub mod crd;

@@ -23,7 +23,7 @@ use std::time::Duration;
 use fairlead_api::gvk::GroupResource;
 use fairlead_api::status::Status;
 use fairlead_client::clock;
-use fairlead_client::etcd::Client;
+use fairlead_etcd_client::Client;
 use futures::future::{join_all, try_join_all};
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};

@@ -14,7 +14,7 @@ use fairlead_api::gvk::GroupResource;
 use fairlead_api::json::Unknown;
 use fairlead_api::object::{Object, Value};
 use fairlead_api::status::Status;
-use fairlead_client::etcd::{Client, Error, kv};
+use fairlead_etcd_client::{Client, Error, kv};
 use serde_json::json;
 
 use super::Config;

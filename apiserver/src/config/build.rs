@@ -9,7 +9,7 @@ use fairlead_apiserver_admission::DENY_PRIVILEGED;
 use super::flags::{Given, Invalid};
 use super::{
     Admission, Authentication, Authorization, Config, Etcd, Limits, Mode, RequestHeader, ServiceAccounts, Services,
-    Serving, Webhook, audit, ineffective,
+    Serving, Webhook, audit, ineffective, journal, kubelet, watch_cache,
 };
 use crate::authn::oidc;
 use crate::bootstrap::first_address;
@@ -46,6 +46,13 @@ pub(super) fn config(given: &Given) -> Result<Config, Invalid> {
         forwards_redirects: !given.boolean("aggregator-reject-forwarding-redirect"),
         verbosity: given.int("v"),
         logs_json: given.text("logging-format").as_deref() == Some("json"),
+        kubelet: kubelet::kubelet(given)?,
+        etcd_login: kubelet::etcd_login(given)?,
+        etcd_requires_majority: given.boolean("etcd-require-majority"),
+        uncached: watch_cache::uncached(given)?,
+        etcd_overrides: given.all("etcd-servers-overrides"),
+        journal: journal::journal(given)?,
+        tracing: given.path("tracing-config-file"),
         without_effect: ineffective::find(given),
     })
 }

@@ -40,10 +40,8 @@ fn the_command_lines_of_kubeadm_envtest_and_kwokctl_are_understood() {
     assert_eq!(kubeadm.services.ranges, ["10.96.0.0/12"]);
     let header = kubeadm.authentication.request_header.unwrap();
     assert_eq!((header.group_headers, header.uid_headers.len()), (vec!["X-Remote-Group".to_owned()], 0));
-    assert_eq!(
-        kubeadm.without_effect,
-        ["kubelet-client-certificate", "kubelet-client-key", "kubelet-preferred-address-types"]
-    );
+    assert_eq!(kubeadm.without_effect, [""; 0]);
+    assert_eq!(kubeadm.kubelet.address_types, ["InternalIP", "ExternalIP", "Hostname"]);
     assert_eq!(parse(ENVTEST).unwrap().admission.disabled, ["ServiceAccount"]);
     let kwok = parse(KWOKCTL).unwrap();
     assert_eq!((kwok.limits.reads, kwok.limits.is_fair, kwok.verbosity), (0, false, 4));

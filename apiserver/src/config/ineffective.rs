@@ -2,7 +2,6 @@
 
 use super::build::curves;
 use super::flags::Given;
-use super::kubelet;
 use super::table::{self, Effect};
 
 /// A setting that other flags depend on.
@@ -87,13 +86,12 @@ fn prerequisite(name: &str) -> Option<&'static Prerequisite> {
     PREREQUISITES.iter().find(|each| is_implemented && name.starts_with(each.prefix))
 }
 
-/// The given flags that are not implemented, whatever their value, and those whose prerequisite is missing. Also the
-/// flags that only `Settings` carries.
+/// The given flags that are not implemented, whatever their value, and those whose prerequisite is missing.
 pub(super) fn find(given: &Given) -> Vec<&'static str> {
     let lacks_prerequisite = |name| has(given, name) && prerequisite(name).is_some_and(|each| !(each.is_met)(given));
     table::all()
         .filter(|flag| given.if_given(flag.name).is_some())
-        .filter(|flag| flag.effect == Effect::Later || kubelet::has_flag(flag.name) || lacks_prerequisite(flag.name))
+        .filter(|flag| flag.effect == Effect::Later || lacks_prerequisite(flag.name))
         .map(|flag| flag.name)
         .collect()
 }

@@ -24,6 +24,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::authn::oidc;
+use crate::registry::Uncached;
 use crate::server::{Pair, Version};
 use crate::service::Routing;
 
@@ -33,7 +34,7 @@ pub use fairlead_apiserver_admission::config::Admission;
 pub use fairlead_apiserver_journal::Options as Journal;
 pub use flags::Invalid;
 pub(crate) use ineffective::warn as warn_of_ineffective;
-pub use kubelet::{Command, Kubelet, Settings};
+pub use kubelet::Kubelet;
 
 /// What a command line asks for.
 #[derive(Clone, Debug, PartialEq)]
@@ -75,6 +76,19 @@ pub struct Config {
     pub verbosity: u32,
     /// Whether the log is JSON.
     pub logs_json: bool,
+    /// How kubelets are reached.
+    pub kubelet: Kubelet,
+    /// The user that logs in to the store, and the file with its password.
+    pub etcd_login: Option<(String, PathBuf)>,
+    /// Whether it starts only with a store that accounts for most of its endpoints.
+    pub etcd_requires_majority: bool,
+    pub(crate) uncached: Uncached,
+    /// The entries of `--etcd-servers-overrides`, which are checked but not followed.
+    pub(crate) etcd_overrides: Vec<String>,
+    /// The change journal.
+    pub journal: Journal,
+    /// The TracingConfiguration file.
+    pub tracing: Option<PathBuf>,
     /// Flags that were given and do nothing; to be logged.
     pub without_effect: Vec<&'static str>,
 }
@@ -247,7 +261,7 @@ pub struct Services {
 }
 
 impl Config {
-    /// Reads a command line, without the program's name. The `--kubelet-*` flags take effect only through [`Settings::parse`].
+    /// Reads a command line, without the program's name.
     ///
     /// # Errors
     /// [`Invalid`] says what, why, and what to try.

@@ -81,11 +81,11 @@ impl Handler for Echo {
         assert!(!headers.contains_key(AUTHORIZATION) && !headers.contains_key("impersonate-user"));
         match request.uri().path().rsplit('/').next().unwrap() {
             "slow" => std::future::pending().await,
-            "panic" if super::is_recovering() => panic!("on purpose"),
+            "panic" if crate::recover::is_recovering() => panic!("on purpose"),
             "stream-panic" => {
                 // Where the process's hook would abort, the stream ends without an error and the test fails.
                 let frames = futures::stream::poll_fn(|_| {
-                    assert!(!super::is_recovering(), "on purpose");
+                    assert!(!crate::recover::is_recovering(), "on purpose");
                     std::task::Poll::Ready(None::<Result<bytes::Bytes, axum::Error>>)
                 });
                 return Response::new(Body::from_stream(frames));
@@ -225,7 +225,7 @@ async fn what_hangs_is_told_so_and_what_panics_costs_one_answer() {
     assert_eq!(response.status(), StatusCode::INTERNAL_SERVER_ERROR);
     drop(response);
     assert_eq!(world.stages().last(), Some(&("Panic".to_owned(), 500)));
-    assert!(!super::is_recovering(), "beside a request nobody catches a panic");
+    assert!(!crate::recover::is_recovering(), "beside a request nobody catches a panic");
     // Both have given back their place: there is one.
     assert_eq!(world.ask(get("/api/v1/pods"), "").await.status(), StatusCode::OK);
     assert_eq!(world.ask(get("/api/v1/pods?timeout=x"), "").await.status(), StatusCode::BAD_REQUEST);

@@ -48,7 +48,6 @@ use crate::lifecycle::Lifecycle;
 use crate::metrics::Metrics;
 use crate::request::Info;
 
-pub use crate::recover::is_recovering;
 pub use cors::{BadOrigin, Cors};
 pub use headers::Headers;
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use fairlead_api::text::quote;
-use fairlead_client::etcd::pb::StatusResponse;
-use fairlead_client::etcd::{Client, kv};
+use fairlead_etcd_client::pb::StatusResponse;
+use fairlead_etcd_client::{Client, kv};
 use http::Request;
 use tokio_util::sync::CancellationToken;
 
@@ -238,7 +238,7 @@ mod tests {
     async fn the_member_check_fails_without_asking_once_reads_have_long_got_no_response() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let client = Client::connect([url], fairlead_client::etcd::Options::default()).unwrap();
+        let client = Client::connect([url], fairlead_etcd_client::Options::default()).unwrap();
         let check = EtcdMember { client, outage: fairlead_stall::Stall::default(), timeout: Duration::from_secs(1) };
         check.outage.begin();
         assert!(!check.check().await.unwrap_err().contains("stopped responding"));

@@ -26,7 +26,7 @@ pub struct Log {
 
 impl Log {
     /// For a process that logs to its standard error.
-    pub fn of_stderr() -> Log {
+    pub(crate) fn of_stderr() -> Log {
         Log { flush: || io::stderr().flush(), within: FLUSHED_WITHIN, turn: Arc::default() }
     }
 

@@ -100,7 +100,7 @@ impl Labels {
     }
 
     /// The same with a status behind.
-    pub fn with_code<'l>(&'l self, code: &'l str) -> [&'l str; 9] {
+    pub(crate) fn with_code<'l>(&'l self, code: &'l str) -> [&'l str; 9] {
         let [verb, dry_run, group, version, resource, subresource, scope, component] = self.all();
         [verb, dry_run, group, version, resource, subresource, scope, component, code]
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use axum::body::Body;
 use fairlead_api::gvk::GroupResource;
 use fairlead_apiserver_base::metrics::Found;
-use fairlead_client::etcd::Client;
+use fairlead_etcd_client::Client;
 use futures::future::join_all;
 use http::Response;
 use prometheus::{GaugeVec, Opts, Registry};

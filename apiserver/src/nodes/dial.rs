@@ -8,8 +8,8 @@ use std::{fmt, io};
 
 use axum::body::Body;
 use fairlead_api::status::Status;
-use fairlead_client::tls::{Identity, Trust, client_config};
 use fairlead_streams::{Io, upgrade};
+use fairlead_tls::client::{Identity, Trust, client_config};
 use fairlead_typed::core_v1::Node;
 use http::header::HOST;
 use http::{HeaderValue, Request, Response};

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use axum::body::{Body, to_bytes};
 use fairlead_api::gvk::GroupResource;
 use fairlead_api::status::Status;
-use fairlead_client::etcd::{self, kv};
+use fairlead_etcd_client::{self as etcd, kv};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::Node;
 use http::header::CONTENT_TYPE;

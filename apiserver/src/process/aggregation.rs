@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fairlead_client::etcd::Client;
+use fairlead_etcd_client::Client;
 use tokio::sync::watch;
 
 use super::reload::{File, follow_together};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use fairlead_client::etcd::{self, Client, Credentials, Identity};
+use fairlead_etcd_client::{self as etcd, Client, Credentials, Identity};
 
 use super::reload::{File, follow_together};
 use super::tasks::Tasks;

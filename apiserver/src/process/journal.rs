@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use fairlead_api::user::User;
 use fairlead_apiserver_journal::{Journal, Options, Peers, Service, Tracer, timeline};
-use fairlead_client::etcd::Client;
+use fairlead_etcd_client::Client;
 use fairlead_task::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method, Request, Response};

@@ -33,21 +33,21 @@ use std::time::Duration;
 
 use fairlead_apiserver_base::metrics::Reads;
 use fairlead_apiserver_journal::Journal;
-use fairlead_client::etcd::Client;
-use fairlead_client::etcd::FirstCluster;
+use fairlead_etcd_client::Client;
+use fairlead_etcd_client::FirstCluster;
 use http::HeaderValue;
 use prometheus::Registry;
 use prometheus::process_collector::ProcessCollector;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use crate::admission::escalation::Escalation;
 use crate::aggregator::Aggregated;
 use crate::allocation::{self, Allocation, Repair};
 use crate::api::{self, Api};
 use crate::authz::Authorizer;
-use crate::authz::escalation::Escalation;
 use crate::bootstrap::{self, Bootstrap, Hooks};
-use crate::config::{self, Config, Etcd, Serving, Settings};
+use crate::config::{self, Config, Etcd, Serving};
 use crate::filters::{BadOrigin, Cors, Headers, Parts};
 use crate::flow_control::{Admission, Feed, FlowControl, InFlight};
 use crate::handler::Handler;
@@ -96,7 +96,7 @@ pub enum Error {
     Bind(#[from] server::CannotBind),
     /// The store's URLs or certificates cannot be used.
     #[error("cannot create a client for --etcd-servers")]
-    Etcd(#[from] fairlead_client::etcd::Error),
+    Etcd(#[from] fairlead_etcd_client::Error),
     /// A file that a flag names holds something else.
     #[error("--{0}: {1}: {2}")]
     Content(&'static str, PathBuf, String),
@@ -150,17 +150,7 @@ impl Process {
     ///
     /// # Errors
     /// [`Error`] says which setting cannot be honoured.
-    pub fn build(config: Config) -> Result<Process, Error> {
-        Process::with_settings(config.into())
-    }
-
-    /// Like [`Process::build`], with the settings for reaching kubelets too.
-    ///
-    /// # Errors
-    /// [`Error`] names the setting that cannot be honoured.
-    pub fn with_settings(settings: Settings) -> Result<Process, Error> {
-        let Settings { mut config, kubelet, etcd_login, etcd_requires_majority, uncached, journal, tracing, .. } =
-            settings;
+    pub fn build(mut config: Config) -> Result<Process, Error> {
         config::warn_of_ineffective(&config.without_effect);
         let (listener, address, advertised) = listen(&config.serving)?;
         let files = Files::ensure(&mut config, advertised)?;
@@ -169,13 +159,16 @@ impl Process {
         registry.register(Box::new(ProcessCollector::for_self()))?;
         let metrics = Metrics::new(&registry)?;
         let mut tasks = Tasks::default();
-        let client = etcd_client::connect(&config.etcd, etcd_login, &mut tasks)?;
+        let client = etcd_client::connect(&config.etcd, config.etcd_login.clone(), &mut tasks)?;
         let client = client.with_stall_timeouts(Duration::ZERO);
-        let client =
-            client.with_cluster_check(if etcd_requires_majority { FirstCluster::Majority } else { FirstCluster::Any });
+        let client = client.with_cluster_check(if config.etcd_requires_majority {
+            FirstCluster::Majority
+        } else {
+            FirstCluster::Any
+        });
         let encryption = encryption(&config.etcd, &metrics, &mut tasks)?;
         let stores = stores(&config, &client, &metrics, encryption.clone());
-        stores.bypass_cache(uncached);
+        stores.bypass_cache(config.uncached.clone());
         stores.measure_with(Reads::register(&registry)?);
         let backend = stores.backend();
         tasks.add(Until::Drained, |end| store_contact::run(backend, end));
@@ -231,7 +224,8 @@ impl Process {
             request_timeout: config.limits.request_timeout,
         };
         let gate = gate(&config.admission, &stores, Arc::clone(&authorizer), &metrics.admission, &mut tasks)?;
-        let nodes = Arc::new(Nodes::new(Arc::clone(&objects), dialer(kubelet, &config.serving, &files)?));
+        let nodes =
+            Arc::new(Nodes::new(Arc::clone(&objects), dialer(config.kubelet.clone(), &config.serving, &files)?));
         let tunnels = Arc::clone(&nodes);
         tasks.add(Until::Drained, |end| tunnels.run(end));
         let others = discovery::Others::with_fallback(nodes::discovery());
@@ -263,10 +257,10 @@ impl Process {
         let scrape = Scrape { registry, stores: Arc::clone(&stores), client: Some(told.clone()) };
         let routes = Routes { health, scrape, metrics: metrics.clone(), inside, issuer: who.documents, api };
         let tls = Tls::new(files.tls(&config))?;
-        let mut observers = Observers::new(&journal, &config, &files, advertised, &told, &stores, &mut tasks);
+        let mut observers = Observers::new(&config.journal, &config, &files, advertised, &told, &stores, &mut tasks);
         // Earlier releases ignored the flag, so its file must not keep an upgraded apiserver from starting.
-        if let Some(file) = tracing
-            && let Err(error) = observers.trace(&file, advertised, &mut tasks)
+        if let Some(file) = &config.tracing
+            && let Err(error) = observers.trace(file, advertised, &mut tasks)
         {
             tracing::error!(error = %fairlead_errors::chain(&error), "tracing is off");
         }

@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fairlead_api::schema::Registry;
-use fairlead_client::etcd::{Client, kv, pb};
 use fairlead_errors::chain;
+use fairlead_etcd_client::{Client, kv, pb};
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::etcd_client;
 use super::tasks::Tasks;
-use crate::config::{Etcd, Settings};
+use crate::config::{Config, Etcd};
 use crate::storage::Collection;
 
 /// The time for one count. Servers that are gone delay each start by this much.
@@ -43,9 +43,9 @@ pub struct SplitStore {
 /// # Errors
 /// When the apiserver must not start.
 #[fairlead_task::compiled_once]
-pub async fn check_overrides(settings: &Settings) -> Result<(), SplitStore> {
-    let overrides = by_prefix(&settings.etcd_overrides, &settings.config.etcd);
-    let verdicts = join_all(overrides.iter().map(|(prefix, servers)| compare(settings, prefix, servers))).await;
+pub async fn check_overrides(config: &Config) -> Result<(), SplitStore> {
+    let overrides = by_prefix(&config.etcd_overrides, &config.etcd);
+    let verdicts = join_all(overrides.iter().map(|(prefix, servers)| compare(config, prefix, servers))).await;
     for (prefix, verdict) in overrides.keys().zip(verdicts) {
         match verdict {
             Ok(Some(split)) => return Err(split),
@@ -87,16 +87,16 @@ fn storage_paths(group: &str, resource: &str) -> Vec<String> {
     if paths.is_empty() { vec![format!("{group}/{resource}")] } else { paths }
 }
 
-async fn compare(settings: &Settings, prefix: &str, servers: &[String]) -> Result<Option<SplitStore>, String> {
+async fn compare(config: &Config, prefix: &str, servers: &[String]) -> Result<Option<SplitStore>, String> {
     let connect = |config: &Etcd, login| {
         etcd_client::connect(config, login, &mut Tasks::default()).map_err(|error| chain(&error))
     };
-    let main = connect(&settings.config.etcd, settings.etcd_login.clone())?;
+    let main = connect(&config.etcd, config.etcd_login.clone())?;
     if count(&main, prefix).await.is_ok_and(|count| count > 0) {
         return Ok(None);
     }
     // The password is for the main store only.
-    let other = connect(&Etcd { servers: servers.to_vec(), ..settings.config.etcd.clone() }, None)?;
+    let other = connect(&Etcd { servers: servers.to_vec(), ..config.etcd.clone() }, None)?;
     let servers = servers.join(",");
     let elsewhere = count(&other, prefix).await.map_err(|error| format!("{servers}: {error}"))?;
     // The main store is counted last, because both flags may lead to one cluster.

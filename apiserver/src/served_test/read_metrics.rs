@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fairlead_api::gvk::GroupResource;
 use fairlead_apiserver_base::metrics::Reads;
-use fairlead_client::etcd::{Client, Options};
+use fairlead_etcd_client::{Client, Options};
 use futures::FutureExt as _;
 use prometheus::{Registry, TextEncoder};
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fairlead_apiserver::config::{Config, Request};
 use fairlead_apiserver::process::Process;
-use fairlead_client::tls::{Identity, Trust, client_config};
+use fairlead_tls::client::{Identity, Trust, client_config};
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};

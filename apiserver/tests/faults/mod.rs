@@ -5,12 +5,12 @@ mod slow;
 
 use std::sync::Arc;
 
-use fairlead_apiserver::storage::backend::Update;
-use fairlead_apiserver::storage::{self, Backend, Collection, Revision};
+use fairlead_apiserver_storage::storage::backend::Update;
+use fairlead_apiserver_storage::storage::{self, Backend, Collection, Revision};
 use fairlead_client::cache::{Informer, InformerOptions};
-use fairlead_client::etcd::{Client, Options, kv};
 use fairlead_client::leader_election::{Election, Elector};
 use fairlead_client::rest::{self, Resource};
+use fairlead_etcd_client::{Client, Options, kv};
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::time::{sleep, timeout};

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use fairlead_apiserver::config::{Command, Settings};
+use fairlead_apiserver::config::{Config, Request};
 use fairlead_apiserver::process::{Process, check_overrides};
 use fairlead_store_cli::help::wrap;
 
@@ -20,18 +20,17 @@ const SHUTDOWN_SLACK: Duration = Duration::from_secs(10);
 
 /// Runs the role with the words that follow its name.
 pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let ended = match Settings::parse(args) {
-        Ok(Command::Show(text)) => return print(&wrap(&text)),
-        Ok(Command::Serve(settings)) => serve(*settings),
+    let ended = match Config::parse(args) {
+        Ok(Request::Show(text)) => return print(&wrap(&text)),
+        Ok(Request::Serve(config)) => serve(*config),
         Err(invalid) => Err(invalid.into()),
     };
     exit_code(ended)
 }
 
-fn serve(settings: Settings) -> anyhow::Result<u8> {
-    let config = &settings.config;
+fn serve(config: Config) -> anyhow::Result<u8> {
     telemetry::start(&logging(config.verbosity, config.logs_json))?;
-    telemetry::abort_on_panic(fairlead_apiserver::filters::is_recovering);
+    telemetry::abort_on_panic(fairlead_apiserver_base::recover::is_recovering);
     tracing::info!(version = env!("CARGO_PKG_VERSION"), "starting an apiserver");
     if let Err(error) = raise_open_files_limit() {
         tracing::warn!(error = &error as &dyn std::error::Error, "cannot raise the limit on open files");
@@ -40,11 +39,11 @@ fn serve(settings: Settings) -> anyhow::Result<u8> {
     let longest = config.serving.shutdown_delay + config.limits.request_timeout + SHUTDOWN_SLACK;
     let shutdown = Shutdown::listen(longest).context("cannot listen for signals")?;
     let result = runtime.block_on(async {
-        let Some(checked) = shutdown.token().run_until_cancelled(check_overrides(&settings)).await else {
+        let Some(checked) = shutdown.token().run_until_cancelled(check_overrides(&config)).await else {
             return Ok(());
         };
         checked?;
-        let process = Process::with_settings(settings)?;
+        let process = Process::build(config)?;
         process.run(shutdown.token()).await;
         Ok::<_, anyhow::Error>(())
     });

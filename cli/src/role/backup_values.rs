@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use fairlead_client::etcd::mvccpb;
+use fairlead_etcd_client::mvccpb;
 use fairlead_proto::served::etcdserverpb::RangeRequest;
 use fairlead_store::state::mvcc::{self, Mvcc};
 use fairlead_store::storage::engine::rocks::{self, RocksEngine};

@@ -7,9 +7,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use fairlead_apiserver::admission::check_types;
+use fairlead_apiserver_admission::check_types;
 use fairlead_controllers::Manager;
-use fairlead_controllers::config::{Config, Extended, Request, parse_all, usage};
+use fairlead_controllers::config::{Config, Request, parse, usage};
 use fairlead_store_cli::help::wrap;
 
 use super::process::{exit_code, logging, print, runtime};
@@ -21,24 +21,23 @@ const SHUTDOWN_WITHIN: Duration = Duration::from_secs(15);
 
 /// Runs the role with the words that follow its name.
 pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let ended = match parse_all(args) {
-        Ok((Request::Help, _)) => return print(&wrap(usage())),
-        Ok((Request::Version, _)) => return print(&format!("Fairlead {}\n", env!("CARGO_PKG_VERSION"))),
-        Ok((Request::Serve(config, notices), extended)) => serve(*config, extended, &notices),
+    let ended = match parse(args) {
+        Ok(Request::Help) => return print(&wrap(usage())),
+        Ok(Request::Version) => return print(&format!("Fairlead {}\n", env!("CARGO_PKG_VERSION"))),
+        Ok(Request::Serve(config, notices)) => serve(*config, &notices),
         Err(invalid) => Err(invalid.into()),
     };
     exit_code(ended)
 }
 
-fn serve(config: Config, extended: Extended, notices: &[String]) -> anyhow::Result<u8> {
+fn serve(config: Config, notices: &[String]) -> anyhow::Result<u8> {
     telemetry::start(&logging(config.verbosity, config.logs_json))?;
     telemetry::abort_on_panic(|| false);
     notices.iter().for_each(|notice| tracing::warn!("{notice}"));
     let runtime = runtime("controllers")?;
     let shutdown = Shutdown::listen(SHUTDOWN_WITHIN).context("cannot listen for signals")?;
-    let result = runtime.block_on(async {
-        Manager::build_extended(config, extended)?.checking_types(check_types).run(shutdown.token()).await
-    });
+    let result =
+        runtime.block_on(async { Manager::build(config)?.checking_types(check_types).run(shutdown.token()).await });
     if let Err(error) = &result {
         tracing::error!(error = error as &dyn std::error::Error, "the controller manager exited with an error");
     }

@@ -28,8 +28,8 @@ pub(crate) fn with_config_file(arguments: Vec<OsString>) -> Result<Vec<OsString>
     fairlead_launcher::with_checked_config_file(arguments, |component, flags| {
         let error: anyhow::Error = match component {
             Component::Store => return crate::store::flag_error(flags),
-            Component::Apiserver => fairlead_apiserver::config::Settings::parse(flags).err()?.into(),
-            Component::Controllers => fairlead_controllers::config::parse_all(flags).err()?.into(),
+            Component::Apiserver => fairlead_apiserver::config::Config::parse(flags).err()?.into(),
+            Component::Controllers => fairlead_controllers::config::parse(flags).err()?.into(),
             Component::Scheduler => fairlead_scheduler::config::parse(flags).err()?.into(),
             Component::Cloud => fairlead_cloud::parse(flags).err()?.into(),
             _ => return None,

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use fairlead_net::data_plane::{self, Spec};
-use fairlead_nodeagent::{Agent, Config, Request, parse, shim_main, usage};
+use fairlead_nodeagent::{Agent, Config, Request, parse, usage};
+use fairlead_runtime::shim_main;
 use fairlead_store_cli::help::wrap;
 
 use super::process::{exit_code, logging, print, raise_open_files_limit, runtime};

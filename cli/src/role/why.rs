@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use fairlead_apiserver::admission::{covers_host, gateways_keeping_host, held_hosts, node_access};
+use fairlead_apiserver_admission::{covers_host, gateways_keeping_host, held_hosts, node_access};
 use fairlead_explain::why::{Connection, Report, Upgrade, Verdict};
 use fairlead_inspect::{Flags, Session, store, why};
 

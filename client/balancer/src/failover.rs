@@ -53,10 +53,8 @@ pub fn parse_list(text: &str) -> Result<Vec<String>, String> {
 
 /// `config` for another address of the same cluster, without a proxy.
 fn at(server: &str, config: rest::Config) -> rest::Config {
-    let rest::Config { ca, server_name, unverified, identity, login, impersonation, namespace, .. } = config;
-    let server_name = server_name.or_else(|| Some(SERVER_NAME.to_owned()));
-    let direct = rest::Config::of_server(format!("https://{server}")).with_login(login);
-    rest::Config { ca, server_name, unverified, identity, impersonation, namespace, ..direct }
+    let server_name = config.server_name.or_else(|| Some(SERVER_NAME.to_owned()));
+    rest::Config { server: format!("https://{server}"), server_name, proxy: rest::Proxy::Direct, ..config }
 }
 
 /// A balancer on a free port of 127.0.0.1.

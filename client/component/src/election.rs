@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use fairlead_client::events::{self, Severity};
 use fairlead_client::leader_election::{Election, Elector, Term};
-use fairlead_client::rest::{self, Client, Permit};
+use fairlead_client::rest::{Client, Permit};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -18,8 +18,17 @@ use crate::{Error, LeaderElection, Metrics};
 
 /// How long a leader's work may stay stuck on new connections. It doubles with each resignation, up to the maximum, so that
 /// replicas which are all stuck take turns ever more rarely.
-const PATIENCE_MIN: Duration = Duration::from_secs(10);
-const PATIENCE_MAX: Duration = Duration::from_secs(320);
+const STUCK_TIMEOUT_MIN: Duration = Duration::from_secs(10);
+const STUCK_TIMEOUT_MAX: Duration = Duration::from_secs(320);
+
+/// When another replica may take the Lease of a leader that seems dead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Takeover {
+    /// When the Lease has expired.
+    AfterExpiry,
+    /// At once, which is safe only if the leader has no effect outside the API: see [`Elector::allowing_takeover`].
+    Early,
+}
 
 /// A replica that stands for election.
 #[derive(Clone, Copy, Debug)]
@@ -42,23 +51,7 @@ impl Candidate<'_> {
     /// The first error of `lead`.
     pub async fn run<E, F>(
         &self,
-        shutdown: &CancellationToken,
-        lead: impl Fn(Option<Arc<dyn Permit>>, CancellationToken) -> F,
-    ) -> Result<(), E>
-    where
-        F: Future<Output = Result<(), E>>,
-    {
-        self.run_with_takeover(false, shutdown, lead).await
-    }
-
-    /// Like [`Candidate::run`]. With `allows_takeover` another replica takes over as soon as this one seems dead, which is safe
-    /// only if `lead` has no effect outside the API: see [`Elector::allowing_takeover`].
-    ///
-    /// # Errors
-    /// The first error of `lead`.
-    pub async fn run_with_takeover<E, F>(
-        &self,
-        allows_takeover: bool,
+        takeover: Takeover,
         shutdown: &CancellationToken,
         lead: impl Fn(Option<Arc<dyn Permit>>, CancellationToken) -> F,
     ) -> Result<(), E>
@@ -75,18 +68,18 @@ impl Candidate<'_> {
             renew_deadline: settings.renew_deadline,
             retry_period: settings.retry_period,
             fenced: true,
-            ..Election::new(settings.name.clone(), identity())
+            ..Election::new(settings.name.clone(), new_identity())
         };
         let (recorder, reporter) = events::recorder(self.client, self.component);
         let mut reporting = JoinSet::new();
         reporting.spawn(reporter.run(shutdown.clone()));
-        let us = election.identity.clone();
-        tracing::info!(identity = us, lease = settings.name, "attempting to acquire the leader lease");
+        let identity = election.identity.clone();
+        tracing::info!(identity, lease = settings.name, "attempting to acquire the leader lease");
         let mut elector = Elector::new(self.client, election);
-        if allows_takeover {
+        if takeover == Takeover::Early {
             elector = elector.allowing_takeover();
         }
-        let mut patience = PATIENCE_MIN;
+        let mut stuck_timeout = STUCK_TIMEOUT_MIN;
         while !shutdown.is_cancelled() {
             self.metrics.set_leading(&settings.name, false);
             let mut term = tokio::select! {
@@ -95,11 +88,11 @@ impl Candidate<'_> {
                 term = elector.acquire() => term,
             };
             self.metrics.set_leading(&settings.name, true);
-            recorder.record(term.lease(), Severity::Normal, "LeaderElection", format!("{us} became leader"));
+            recorder.record(term.lease(), Severity::Normal, "LeaderElection", format!("{identity} became leader"));
             let stop = shutdown.child_token();
             let leading = lead(Some(Arc::new(term.permit().clone())), stop.clone());
             let elected = Instant::now();
-            let (served, has_resigned) = serve_term(&mut term, &stop, patience, leading).await;
+            let (served, has_resigned) = serve_term(&mut term, &stop, stuck_timeout, leading).await;
             if let Err(error) = term.release().await {
                 tracing::warn!(
                     error = fairlead_errors::chain(&error),
@@ -107,12 +100,12 @@ impl Candidate<'_> {
                 );
             }
             served?;
-            if elected.elapsed() > 2 * PATIENCE_MAX {
-                patience = PATIENCE_MIN;
+            if elected.elapsed() > 2 * STUCK_TIMEOUT_MAX {
+                stuck_timeout = STUCK_TIMEOUT_MIN;
             }
             if has_resigned {
                 self.metrics.set_leading(&settings.name, false);
-                patience = PATIENCE_MAX.min(2 * patience);
+                stuck_timeout = STUCK_TIMEOUT_MAX.min(2 * stuck_timeout);
                 // The Lease may have been left to expire, and its last holder could take it first.
                 shutdown.run_until_cancelled(sleep(settings.lease_duration + 2 * settings.retry_period)).await;
             }
@@ -126,11 +119,12 @@ impl Candidate<'_> {
 async fn serve_term<T>(
     term: &mut Term,
     stop: &CancellationToken,
-    patience: Duration,
+    stuck_timeout: Duration,
     leading: impl Future<Output = T>,
 ) -> (T, bool) {
     tokio::pin!(leading);
-    let (stuck, mut has_resigned) = (term.stuck(patience), false);
+    let stuck = term.stuck(stuck_timeout);
+    let mut has_resigned = false;
     let resigning = async {
         stuck.await;
         tracing::error!("most watches of the leader fail although its Lease renews; resigning");
@@ -171,8 +165,8 @@ impl LeaderElection {
     }
 }
 
-/// Another one for each process: the host's name, and chance.
-fn identity() -> String {
+/// Unique to this process: the host's name and a random number.
+fn new_identity() -> String {
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
     format!("{host}_{:032x}", rand::random::<u128>())
 }
@@ -192,13 +186,18 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn leader_whose_work_cannot_reach_the_api_gives_way_to_the_standby_for_good() {
-        let (server, terms, start) = (Server::new([LEASES, PODS]), Mutex::new(Vec::new()), Instant::now());
+        let server = Server::new([LEASES, PODS]);
+        let terms = Mutex::new(Vec::new());
+        let start = Instant::now();
         let replica = async |name: &'static str, is_reachable: bool| {
-            let (settings, metrics, link) = (LeaderElection::named("test"), Metrics::new().unwrap(), server.link());
+            let settings = LeaderElection::named("test");
+            let metrics = Metrics::new().unwrap();
+            let link = server.link();
             link.set_reachable(is_reachable);
             let candidate =
                 Candidate { component: name, settings: &settings, client: &server.client(1), metrics: &metrics };
-            let (terms, link) = (&terms, &link);
+            let terms = &terms;
+            let link = &link;
             let lead = |permit: Option<Arc<dyn Permit>>, stop: CancellationToken| async move {
                 terms.lock().unwrap().push((name, start.elapsed().as_secs()));
                 let pods = link.client(2).permitted(permit.unwrap()).api(&PODS);
@@ -206,7 +205,7 @@ mod tests {
                 while stop.run_until_cancelled(reflector.next()).await.is_some() {}
                 Ok::<_, Error>(())
             };
-            candidate.run(&CancellationToken::new(), lead).await
+            candidate.run(Takeover::AfterExpiry, &CancellationToken::new(), lead).await
         };
         let standby = async {
             sleep(Duration::from_secs(1)).await;

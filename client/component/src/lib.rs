@@ -8,7 +8,7 @@ mod metrics;
 mod serving;
 mod settings;
 
-pub use election::Candidate;
+pub use election::{Candidate, Takeover};
 pub use error::Error;
 pub use listener::ListenerLimits;
 pub use metrics::Metrics;

@@ -68,18 +68,6 @@ impl ListenerLimits {
         if self.http1_only { server.serve_http1(stream, handler) } else { server.serve(stream, handler) }
     }
 
-    /// The names of the flags that restrict something.
-    pub fn flags_set(&self) -> impl Iterator<Item = &'static str> + use<> {
-        let flags = [
-            ("tls-cipher-suites", !self.cipher_suites.is_empty()),
-            ("tls-curve-preferences", !self.curves.is_empty()),
-            ("disable-http2-serving", self.http1_only),
-            ("http2-max-streams-per-connection", self.streams_max > 0),
-            ("client-ca-file", self.client_ca.is_some()),
-        ];
-        flags.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| name)
-    }
-
     /// Messages about lists of which nothing is supported.
     pub(crate) fn notices(&self) -> Vec<String> {
         let (provider, mut notices) = (fairlead_tls::provider(), Vec::new());

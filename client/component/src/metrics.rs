@@ -111,7 +111,7 @@ impl Metrics {
     }
 
     /// Whether we lead.
-    pub fn set_leading(&self, lease: &str, leading: bool) {
+    pub(crate) fn set_leading(&self, lease: &str, leading: bool) {
         self.leader.with_label_values(&[lease]).set(leading.into());
     }
 

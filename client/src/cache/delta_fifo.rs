@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use fairlead_api::object::Object;
+use fairlead_cause::Trigger;
 
 use super::key::Key;
-use crate::cause::Trigger;
 use crate::planted::{self, Bug};
 
 pub(super) const IDLE_CAPACITY: usize = 256;

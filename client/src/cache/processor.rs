@@ -3,12 +3,12 @@
 //! Promises: a handler is called with one difference after the other; one that is slow or fails concerns neither the informer
 //! nor other handlers. A handler that panics is an error of [`Processor::join`], since its part of the work is no longer done.
 
+use fairlead_cause::Trigger;
 use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 
 use super::delta_fifo::Delta;
 use super::informer::Changes;
-use crate::cause::Trigger;
 
 /// Runs handlers until their informers end.
 #[derive(Debug, Default)]

@@ -53,7 +53,8 @@ impl fmt::Debug for Context {
 impl Context {
     /// A context whose informers and controllers use `client` and run until `shutdown`.
     pub fn new(client: Client, shutdown: CancellationToken) -> Context {
-        let (informers, tasks) = (Arc::default(), TaskTracker::new());
+        let informers = Arc::default();
+        let tasks = TaskTracker::new();
         Context { client, shutdown, clock: Clock::default(), accounts: None, metrics: None, informers, tasks }
     }
 
@@ -110,12 +111,16 @@ impl Context {
             Some(accounts) => accounts(account).map_err(|error| Error::Client(account, error))?,
             None => self.client.clone(),
         };
+        Ok(Controller::new(self, name, client))
+    }
+
+    pub(super) fn queue<Key: Clone + Hash + Ord + Send + 'static>(&self, name: &'static str) -> Queue<Key> {
         let queue = Queue::new(RateLimit::for_controllers(), self.metrics.as_ref().map(|metrics| metrics.meter(name)));
         if let Some(metrics) = &self.metrics {
             let queue = queue.clone();
             metrics.observe_load(name, Box::new(move || queue.load()));
         }
-        Ok(Controller::new(self.clone(), name, client, queue))
+        queue
     }
 
     /// The shared informer of a kind, started on first use.
@@ -127,7 +132,8 @@ impl Context {
     pub fn untyped_informer(&self, resource: &Resource) -> cache::Informer {
         let mut informers = self.informers.lock().unwrap_or_else(PoisonError::into_inner);
         let informer = informers.entry(resource.clone()).or_insert_with(|| {
-            self.start(cache::Informer::new(self.client.api(resource).keeping_unknown(), InformerOptions::default()))
+            let api = self.client.api(resource).keeping_unknown();
+            self.start(cache::Informer::new(api, InformerOptions::default()), self.shutdown.clone())
         });
         informer.clone()
     }
@@ -141,13 +147,14 @@ impl Context {
     pub fn partial_informer<K: ResourceKind>(&self, namespace: &str, selection: Selection) -> Informer<K> {
         let api = Api::<K>::new(&self.client).within(namespace);
         let informer = Informer::new(&api, InformerOptions { selection, ..InformerOptions::default() });
-        self.start(informer.untyped().clone());
+        self.start(informer.untyped().clone(), self.shutdown.clone());
         informer
     }
 
-    fn start(&self, informer: cache::Informer) -> cache::Informer {
-        let (running, shutdown) = (informer.clone(), self.shutdown.clone());
-        self.tasks.spawn_boxed(async move { running.run(shutdown).await });
+    /// Runs an informer that is not shared until `stop`, which must be [`Context::shutdown`] or a child of it.
+    pub fn start(&self, informer: cache::Informer, stop: CancellationToken) -> cache::Informer {
+        let running = informer.clone();
+        self.tasks.spawn_boxed(async move { running.run(stop).await });
         informer
     }
 

@@ -24,7 +24,9 @@ pub enum Error {
 
 impl Error {
     pub(super) fn undecodable(placeholder: &Object) -> Error {
-        let (kind, name, error) = (&placeholder.kind.kind, placeholder.name(), placeholder.decode_error());
+        let kind = &placeholder.kind.kind;
+        let name = placeholder.name();
+        let error = placeholder.decode_error();
         Error::Other(format!("{kind} {name} cannot be decoded: {}", error.unwrap_or_default()))
     }
 }

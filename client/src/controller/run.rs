@@ -72,8 +72,16 @@ impl<Key: Clone + Hash + Ord> fmt::Debug for Controller<Key> {
 }
 
 impl<Key: Clone + Hash + Ord + Display + Send + Sync + 'static> Controller<Key> {
-    pub(super) fn new(context: Context, name: &'static str, client: Client, queue: Queue<Key>) -> Self {
-        Controller { context, name, client, queue, caches: Vec::new(), handlers: Vec::new() }
+    /// A controller that acts through `client`. [`Context::controller`] gives one that acts as a service account.
+    pub fn new(context: &Context, name: &'static str, client: Client) -> Self {
+        let queue = context.queue(name);
+        Controller { context: context.clone(), name, client, queue, caches: Vec::new(), handlers: Vec::new() }
+    }
+
+    /// Gives it another name in logs and in the journal. Its queue keeps the first one.
+    #[must_use]
+    pub fn logged_as(self, name: &'static str) -> Self {
+        Controller { name, ..self }
     }
 
     /// Its queue.
@@ -145,7 +153,8 @@ impl<Key: Clone + Hash + Ord + Display + Send + Sync + 'static> Controller<Key> 
     async fn run_dyn(self, workers: usize, reconciler: Arc<dyn DynReconciler<Key>>) -> Result<(), Error> {
         let Controller { context, name, client, queue, caches, handlers } = self;
         let caches: Arc<[Cache]> = caches.into();
-        let (mut processor, mut tasks) = (Processor::default(), JoinSet::new());
+        let mut processor = Processor::default();
+        let mut tasks = JoinSet::new();
         let running = async {
             let waits = !planted::is(Bug::ActsBeforeSync);
             for cache in caches.iter().filter(|_| waits) {

@@ -239,7 +239,9 @@ impl Writer {
 
     /// Sends a write until there is a response. Also returns whether an attempt had an unknown outcome.
     async fn send(&self, api: &rest::Api, object: &Object, write: &Write<'_>) -> (Result<Object, Error>, bool) {
-        let (mut backoff, mut is_uncertain, mut server_errors) = (self.backoff(), false, 0);
+        let mut backoff = self.backoff();
+        let mut is_uncertain = false;
+        let mut server_errors = 0;
         loop {
             let result = match write {
                 Write::Create => api.create(object).await,

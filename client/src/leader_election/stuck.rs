@@ -21,24 +21,25 @@ pub(super) struct Renewals {
     /// When the last successful one was sent.
     pub(super) sent: Instant,
     /// When one last failed, or succeeded only after waiting out an outage.
-    pub(super) troubled: Instant,
+    pub(super) disrupted: Instant,
 }
 
 impl Renewals {
     pub(super) fn succeeded(&mut self, sent: Instant, election: &Election) {
         self.sent = sent;
         if sent.elapsed() > election.retry_period {
-            self.troubled = Instant::now();
+            self.disrupted = Instant::now();
         }
     }
 }
 
 /// Returns when the leader should resign. `client` is the one that renews.
-pub(super) async fn stuck(leadership: Leadership, client: Client, patience: Duration) {
+pub(super) async fn stuck(leadership: Leadership, client: Client, timeout: Duration) {
     if planted::is(Bug::StayOnFailingConnection) {
         return std::future::pending().await;
     }
-    let (work, mut renewals) = (leadership.work(), leadership.renewals());
+    let work = leadership.work();
+    let mut renewals = leadership.renewals();
     loop {
         tokio::select! {
             biased;
@@ -48,7 +49,8 @@ pub(super) async fn stuck(leadership: Leadership, client: Client, patience: Dura
         tracing::warn!("the leader's work makes no progress; renewing the Lease over a new connection");
         client.reconnect();
         let reconnected = Instant::now();
-        let has_renewed_throughout = |it: &Renewals| it.sent >= it.troubled.max(reconnected) + patience;
+        let has_renewed_throughout =
+            |renewals: &Renewals| renewals.sent >= renewals.disrupted.max(reconnected) + timeout;
         tokio::select! {
             biased;
             () = work.watching.progress() => {}

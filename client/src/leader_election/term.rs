@@ -61,7 +61,7 @@ impl Leadership {
 
     fn renewal_failed(&self, election: &Election, asked: Instant) {
         self.leader().renewal_failed(election, asked);
-        self.0.renewals.send_modify(|renewals| renewals.troubled = Instant::now());
+        self.0.renewals.send_modify(|renewals| renewals.disrupted = Instant::now());
     }
 
     fn until(&self) -> Instant {
@@ -169,7 +169,7 @@ impl Term {
             holder: HeaderValue::try_from(holder).ok(),
             unfenced: CancellationToken::new(),
             early_renewal: Sender::new(None),
-            renewals: Sender::new(Renewals { sent: asked, troubled: asked }),
+            renewals: Sender::new(Renewals { sent: asked, disrupted: asked }),
             work: Arc::default(),
         };
         let (leadership, next_renewal) = (Leadership(Arc::new(right)), asked + election.retry_period);

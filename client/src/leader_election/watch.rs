@@ -32,15 +32,15 @@ pub(super) async fn watch(
     leases: &Api,
     election: &Election,
     term: Option<i64>,
-    tell: &(dyn Fn(Notice) + Sync),
+    notify: &(dyn Fn(Notice) + Sync),
 ) -> Infallible {
     let mut pause = Duration::ZERO;
     loop {
         let opened = Instant::now();
-        if let Err(error) = follow(leases, election, term, tell).await {
+        if let Err(error) = follow(leases, election, term, notify).await {
             tracing::debug!(lease = election.name, error = chain(&error), "failed to watch the leader lease");
             if error.is_not_acceptable() {
-                tell(Notice::Unsupported);
+                notify(Notice::Unsupported);
                 std::future::pending::<!>().await;
             }
             if error.status().is_some_and(|status| status.code == 403) {
@@ -48,7 +48,7 @@ pub(super) async fn watch(
                 continue;
             }
         }
-        tell(Notice::Broken);
+        notify(Notice::Broken);
         pause = match opened.elapsed() < STABLE_AFTER {
             true => (pause * 2).max(PAUSE_MIN).min(election.retry_period),
             false => Duration::ZERO,
@@ -61,7 +61,7 @@ async fn follow(
     leases: &Api,
     election: &Election,
     term: Option<i64>,
-    tell: &(dyn Fn(Notice) + Sync),
+    notify: &(dyn Fn(Notice) + Sync),
 ) -> Result<(), Error> {
     let selection = Selection { fields: format!("metadata.name={}", election.name), ..Selection::default() };
     let options = WatchOptions { selection, after: String::new(), initial: None, seconds_max: 0 };
@@ -71,7 +71,7 @@ async fn follow(
     };
     while let Some(event) = events.next().await {
         if let Event::Added(lease) | Event::Modified(lease) = event? {
-            tell(Notice::Changed(Record::of(&lease)));
+            notify(Notice::Changed(Record::of(&lease)));
         }
     }
     Ok(())

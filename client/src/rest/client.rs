@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fairlead_api::status::Reason;
+use fairlead_cause::{self as cause, Cause};
 use fairlead_http::client::is_unprocessed;
 use fairlead_task::SpawnBoxed as _;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, USER_AGENT};
@@ -25,7 +26,7 @@ use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 use super::Activity;
-use super::config::{Config, Extras};
+use super::config::{Config, SharedLogin};
 use super::connect::{Connector, Network, Pipe};
 use super::deadline::Deadline;
 use super::error::{BoxError, Error};
@@ -37,7 +38,6 @@ use super::pinned_user::PinnedUser;
 use super::refusal::refusal;
 use super::response::{self, BodyError, ERROR_MIB_MAX, SUCCESS_MIB_MAX};
 use super::retry;
-use crate::cause::{self, Cause};
 use crate::chance::Chance;
 use crate::planted::{self, Bug};
 use crate::rate::Bucket;
@@ -139,8 +139,8 @@ impl Client {
             return Err(unusable(&config, "it must begin with http:// or https://"));
         }
         let headers = impersonate(&config.impersonation).map_err(|error| unusable(&config, error))?;
-        let Extras { proxy, credentials, user } = Extras::of(&config.login);
-        let connector = Connector::Network(Arc::new(Network { config, proxy, credentials: Arc::clone(&credentials) }));
+        let SharedLogin { credentials, user } = SharedLogin::of(&config.login);
+        let connector = Connector::Network(Arc::new(Network { config, credentials: Arc::clone(&credentials) }));
         Client::over(server, connector, credentials, user, headers, options)
     }
 

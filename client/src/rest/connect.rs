@@ -10,6 +10,7 @@ use std::time::Duration;
 use fairlead_http::Stream;
 use fairlead_http::tls::Session;
 use fairlead_proto::gather::Gather;
+use fairlead_tls::client::{Identity, Trust, client_config};
 use http::Uri;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -18,8 +19,6 @@ use tokio::net::TcpStream;
 
 use super::config::Config;
 use super::login::Credentials;
-use super::proxy::Proxy;
-use crate::tls::{Identity, Trust, client_config};
 
 /// A connection that is not there after this time will not come.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
@@ -49,7 +48,6 @@ pub(super) enum Connector {
 
 pub(super) struct Network {
     pub(super) config: Config,
-    pub(super) proxy: Proxy,
     pub(super) credentials: Arc<Credentials>,
 }
 
@@ -69,7 +67,7 @@ impl Connector {
 
 impl Network {
     async fn open(&self, uri: &Uri, offers_http2: bool) -> io::Result<(Stream, bool)> {
-        let stream = self.proxy.open(uri, self).await?;
+        let stream = self.config.proxy.open(uri, self).await?;
         if uri.scheme_str() != Some("https") {
             return Ok((stream, false));
         }

@@ -129,7 +129,7 @@ impl Error {
     }
 
     /// The revision asked for has not reached this server yet.
-    pub fn is_too_large_resource_version(&self) -> bool {
+    pub(crate) fn is_too_large_resource_version(&self) -> bool {
         self.has_cause("ResourceVersionTooLarge")
     }
 

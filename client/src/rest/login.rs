@@ -13,6 +13,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 pub(super) use exec::{Exec, Interactive};
+use fairlead_tls::client::Identity;
 use http::HeaderValue;
 pub(super) use oidc::Oidc;
 use runs::Runs;
@@ -21,7 +22,6 @@ use tokio::time::Instant;
 
 use super::config::{Login, Source};
 use super::error::{BoxError, Error};
-use crate::tls::Identity;
 
 /// How long the content of a token file is believed.
 const TOKEN_FILE_AGE_MAX: Duration = Duration::from_secs(60);
@@ -80,7 +80,9 @@ impl Credentials {
     /// The `Authorization` header of now.
     pub(super) async fn authorization(&self) -> Result<Option<HeaderValue>, Error> {
         match &self.login {
-            Login::None | Login::Exec(_) => self.runs.as_ref().map_or(Ok(None), |runs| Ok(runs.last()?.authorization)),
+            Login::None | Login::Exec(_) | Login::Shared(_) => {
+                self.runs.as_ref().map_or(Ok(None), |runs| Ok(runs.last()?.authorization))
+            }
             Login::Token(token) => bearer(token).map(Some),
             Login::Basic { name, password } => {
                 let pair = STANDARD.encode(format!("{name}:{password}"));

@@ -55,11 +55,14 @@ pub use activity::Activity;
 pub(crate) use activity::Reporter;
 pub use api::{Api, List};
 pub use client::{Client, Observer, Options};
-pub use config::{Config, ConfigError, Context, Impersonation, Kubeconfig, Login, Plugin, Source, TokenSource, Tokens};
+pub use config::{
+    Config, ConfigError, Context, Impersonation, Kubeconfig, Login, Plugin, SharedLogin, Source, TokenSource, Tokens,
+};
 pub use connect::Pipe;
 pub use error::{BoxError, Error};
 pub use options::{AsOf, DeleteOptions, ListOptions, Patch, Propagation, Selection, WatchOptions};
 pub use permit::{FENCE_HEADER, FENCE_HOLDER_HEADER, FENCED_MEDIA_TYPE, Permit};
+pub use proxy::Proxy;
 pub use raw::Chunks;
 pub use resource::Resource;
 pub use watch::{Event, Events, Gap, Watch};

@@ -181,7 +181,7 @@ mod tests {
         ] {
             let token = Arc::new(Token(Mutex::new("")));
             let login = Login::Tokens(Tokens(Arc::clone(&token) as Arc<dyn TokenSource>));
-            let config = Config::of_server(&server).with_login(login).with_pinned_user();
+            let config = Config { login, ..Config::of_server(&server) }.with_pinned_user();
             for (next, expected) in steps {
                 *token.0.lock().unwrap() = next;
                 let client = Client::new(config.clone(), Options::default()).unwrap();

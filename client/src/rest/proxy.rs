@@ -19,14 +19,26 @@ use tokio_util::task::AbortOnDropHandle;
 use super::connect::{self, Network, host_and_port};
 use super::error::BoxError;
 
-/// How a server is reached. It has no `Debug`, because a URL may hold a password.
+/// How a server is reached. `Debug` leaves the URL out, because it may hold a password.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(super) enum Proxy {
+pub enum Proxy {
+    /// Without a proxy.
     #[default]
     Direct,
     /// As `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` specify.
     Environment,
+    /// Through a kubeconfig's `proxy-url`.
     Url(String),
+}
+
+impl std::fmt::Debug for Proxy {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Proxy::Direct => "Direct",
+            Proxy::Environment => "Environment",
+            Proxy::Url(_) => "Url",
+        })
+    }
 }
 
 impl Proxy {

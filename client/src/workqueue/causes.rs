@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
-use crate::cause::{Trigger, Triggers};
+use fairlead_cause::{Trigger, Triggers};
 
 #[derive(Default)]
 struct Reasons {

@@ -15,13 +15,13 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use fairlead_cause::{Cause, Triggers};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::causes::Causes;
 use super::delaying::Delays;
 use super::rate_limit::{Limiter, RateLimit};
-use crate::cause::{Cause, Triggers};
 
 /// Is told how the queue gets on.
 pub trait Meter: Send + Sync {

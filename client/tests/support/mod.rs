@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpListener as StdListener};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use fairlead_client::etcd::{Client, ConnectOptions, Options, kv};
+use fairlead_etcd_client::{Client, ConnectOptions, Options, kv};
 use fairlead_task::SpawnBoxed as _;
 use tempfile::TempDir;
 use tokio::net::{TcpListener, TcpStream};

@@ -6,10 +6,10 @@ use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fairlead_assembly::Component;
-use fairlead_client::etcd::{kv, pb};
 use fairlead_client::rest::{Client, Patch, Resource};
 use fairlead_client::typed::resource;
 use fairlead_errors::chain;
+use fairlead_etcd_client::{kv, pb};
 use fairlead_pki::files;
 use fairlead_typed::core_v1::Secret;
 use serde::{Deserialize, Serialize};

@@ -4,8 +4,8 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;
 
-pub(crate) use fairlead_net::addresses::lacks;
-use fairlead_net::netlink::Netlink;
+use fairlead_cni::netlink::Netlink;
+pub(crate) use fairlead_nft::addresses::lacks;
 
 use crate::error::{During as _, Error, Result, retry};
 
@@ -53,7 +53,7 @@ pub(crate) fn source_address(target: IpAddr) -> Option<IpAddr> {
 /// The IPv4 addresses of an interface. The query has its own thread, so the caller may be inside a runtime or not.
 pub(crate) fn interface_addresses(name: &str) -> Result<Vec<IpAddr>> {
     const OPERATION: &str = "find the interface's addresses";
-    let list = async || -> std::result::Result<Vec<IpAddr>, fairlead_net::Error> {
+    let list = async || -> std::result::Result<Vec<IpAddr>, fairlead_cni::Error> {
         let netlink = Netlink::connect()?;
         let (index, all) = (netlink.index_of(name).await?, netlink.addresses().await?);
         Ok(all

@@ -6,9 +6,9 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use fairlead_client::etcd::{self, Client, Identity, Tls, kv, pb};
-use fairlead_client::tls::Trust;
+use fairlead_etcd_client::{self as etcd, Client, Identity, Tls, kv, pb};
 use fairlead_pki::{DAY, Subject};
+use fairlead_tls::client::Trust;
 use futures::future::join_all;
 use tokio::time::timeout;
 

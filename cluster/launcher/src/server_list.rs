@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use fairlead_balancer::{list_file, list_servers, list_text, parse_list};
-use fairlead_client::etcd::pb;
+use fairlead_etcd_client::pb;
 use fairlead_pki::files::{self, PUBLIC};
 use tokio::time::timeout;
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use fairlead_client::controller::{self, Context};
 use fairlead_client::rest::{self, Client, Options, Permit};
-use fairlead_component::{Candidate, Metrics, Server};
+use fairlead_component::{Candidate, Metrics, Server, Takeover};
 use futures::future::{BoxFuture, join_all};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
@@ -151,7 +151,7 @@ impl Manager {
             client: &self.election_client,
             metrics: &self.metrics,
         };
-        candidate.run(&shutdown, |permit, stop| self.lead(permit, stop)).await
+        candidate.run(Takeover::AfterExpiry, &shutdown, |permit, stop| self.lead(permit, stop)).await
     }
 
     async fn lead(&self, permit: Option<Arc<dyn Permit>>, stop: CancellationToken) -> Result<(), Error> {

@@ -25,7 +25,7 @@ mod token;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use fairlead_client::rest::{self, Client, Config, Options};
-use fairlead_component::{Candidate, LeaderElection};
+use fairlead_component::{Candidate, LeaderElection, Takeover};
 use fairlead_task::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
@@ -105,7 +105,7 @@ async fn run_elected(
         metrics.reset_gauges();
         result.unwrap_or(Ok(()))
     };
-    candidate.run(stop, term).await
+    candidate.run(Takeover::AfterExpiry, stop, term).await
 }
 
 /// An election whose other times follow from its Lease's.

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use fairlead_client::cause;
+use fairlead_cause as cause;
 use fairlead_client::chance::Backoff;
 use fairlead_client::planted::{self, Bug};
 use fairlead_client::rest::{self, Client};

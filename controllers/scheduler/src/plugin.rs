@@ -59,7 +59,7 @@ pub struct Rejection {
 
 impl Rejection {
     /// Removing pods from the node may help.
-    pub const fn resolvable(reason: &'static str) -> Rejection {
+    pub(crate) const fn resolvable(reason: &'static str) -> Rejection {
         Rejection { reason, is_resolvable: true, details: 0 }
     }
 
@@ -69,7 +69,7 @@ impl Rejection {
     }
 
     /// Whether removing pods from the node may help.
-    pub fn is_resolvable(self) -> bool {
+    pub(crate) fn is_resolvable(self) -> bool {
         self.is_resolvable
     }
 

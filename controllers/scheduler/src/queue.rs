@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_cause::{self as cause, Cause, Triggers};
 use fairlead_client::cache::Key;
-use fairlead_client::cause::{self, Cause, Triggers};
 use rustc_hash::FxHashMap;
 use tokio::time::Instant;
 

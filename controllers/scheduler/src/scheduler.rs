@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use fairlead_client::controller::Context;
 use fairlead_client::rest::{self, Client, Options, Permit};
-use fairlead_component::{Candidate, Server};
+use fairlead_component::{Candidate, Server, Takeover};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -112,9 +112,8 @@ impl Scheduler {
             metrics: &self.component_metrics,
         };
         // A plugin of the user's may have effects outside the API, which no fence stops.
-        let allows_takeover = self.config.plugins.is_empty();
-        let result =
-            candidate.run_with_takeover(allows_takeover, &shutdown, |permit, stop| self.lead(permit, stop)).await;
+        let takeover = if self.config.plugins.is_empty() { Takeover::Early } else { Takeover::AfterExpiry };
+        let result = candidate.run(takeover, &shutdown, |permit, stop| self.lead(permit, stop)).await;
         serving.shutdown().await;
         result
     }

@@ -3,8 +3,8 @@
 //! There are no informers: bound pods and nodes are kept only in their compact form.
 
 use fairlead_api::protobuf::ManagedFields;
+use fairlead_cause::Trigger;
 use fairlead_client::cache::{Change, Reflector};
-use fairlead_client::cause::Trigger;
 use fairlead_client::rest::{Client, Event, Selection};
 use fairlead_client::typed::resource;
 use fairlead_task::SpawnBoxed as _;

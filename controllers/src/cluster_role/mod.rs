@@ -5,13 +5,10 @@
 mod plan;
 
 use fairlead_api::status::Reason;
-use fairlead_client::cache::{Key, Lister, Processor};
-use fairlead_client::rest::Client;
+use fairlead_client::cache::{Key, Lister};
+use fairlead_client::controller::{Context, Error, Next, Reconciler, Writer};
+use fairlead_typed::rbac_v1::ClusterRole;
 
-use crate::action::Action;
-use crate::context::Context;
-use crate::error::Error;
-use crate::reconcile::{Next, Reconciler, work};
 use crate::resources::CLUSTER_ROLES;
 use plan::{is_aggregated, plan};
 
@@ -19,7 +16,6 @@ use plan::{is_aggregated, plan};
 const MANAGER: &str = "clusterrole-aggregation-controller";
 
 struct Aggregator {
-    client: Client,
     roles: Lister,
 }
 
@@ -27,34 +23,29 @@ struct Aggregator {
 ///
 /// # Errors
 /// When it has panicked.
-pub async fn run(context: Context) -> Result<(), Error> {
-    let queue = context.queue::<Key>("ClusterRoleAggregator");
-    let informer = context.informer(&CLUSTER_ROLES);
-    if !context.synced([&informer]).await {
-        return Ok(());
-    }
-    let roles = informer.lister();
-    let mut handlers = Processor::default();
-    let (changed, all) = (queue.clone(), roles.clone());
+pub(crate) async fn run(context: Context) -> Result<(), Error> {
+    let mut controller = context.controller("ClusterRoleAggregator", MANAGER)?;
+    let roles = context.untyped_informer(&CLUSTER_ROLES).lister();
+    let all = roles.clone();
     // Any role may be a part of any other.
-    handlers.add(informer.every_change(), move |_| {
-        all.list().iter().filter(|role| is_aggregated(role)).for_each(|role| changed.add(Key::of(role)));
+    controller.watch::<ClusterRole>(move |_, queue| {
+        all.list().iter().filter(|role| is_aggregated(role)).for_each(|role| queue.add(Key::of(role)));
     });
-    let reconciler = Aggregator { client: context.client(MANAGER)?, roles };
-    work("ClusterRoleAggregator", (handlers, queue), 5, reconciler, context.shutdown.clone()).await
+    controller.run(5, Aggregator { roles }).await
 }
 
 impl Reconciler for Aggregator {
     type Key = Key;
 
-    async fn reconcile(&self, key: &Key) -> Result<Next, Error> {
+    async fn reconcile(&self, key: &Key, writer: &Writer) -> Result<Next, Error> {
         let Some(role) = self.roles.get(key) else { return Ok(Next::Done) };
-        let planned = plan(&role, &self.roles.list()).map_err(Error::NotYet)?;
+        let planned = plan(&role, &self.roles.list()).map_err(Error::Other)?;
         let Some(plan::Rules { whole, applied }) = planned else { return Ok(Next::Done) };
+        let api = writer.client().api(&CLUSTER_ROLES);
         // Applied, so that whoever applies the role without rules does not take them away.
-        match self.client.api(&CLUSTER_ROLES).apply(&applied, MANAGER, true).await {
+        match api.apply(&applied, MANAGER, true).await {
             Err(error) if error.reason() == Some(Reason::UnsupportedMediaType) => {
-                Action::Update(whole).perform(&self.client, &CLUSTER_ROLES).await?;
+                api.update(&whole).await?;
             }
             done => drop(done?),
         }

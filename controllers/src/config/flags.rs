@@ -11,10 +11,10 @@ use fairlead_client::rest::Source;
 use fairlead_component::flags::{self, Common, list, parsed, path, switch, without_effect};
 use thiserror::Error;
 
-use super::{Config, Extended, ListenerLimits, table};
+use super::{Config, ControllerSettings, table};
 
 /// What the command line asks for.
-#[derive(Debug, PartialEq)]
+#[derive(Debug)]
 pub enum Request {
     /// Run, and say these things first.
     Serve(Box<Config>, Vec<String>),
@@ -92,50 +92,25 @@ fn main_flags() -> &'static str {
      \x20                                             paths served without authorization (default /healthz,/readyz,/livez)\n"
 }
 
-/// Reads the words behind the program's name. The flags of [`ListenerLimits`] get a notice, as [`Config`] does not hold them.
+/// Reads the words behind the program's name.
 ///
 /// # Errors
 /// When a flag is unknown, or its value cannot be used.
 pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Request, FlagError> {
-    let (mut request, limits) = parse_with_limits(words)?;
-    if let Request::Serve(_, notices) = &mut request {
-        notices.extend(limits.flags_set().map(without_effect));
-    }
-    Ok(request)
-}
-
-/// Parses the arguments after the program's name, for [`Manager::build_with_limits`](crate::Manager::build_with_limits).
-///
-/// # Errors
-/// When a flag is unknown, or its value cannot be used.
-pub fn parse_with_limits(words: impl IntoIterator<Item = OsString>) -> Result<(Request, ListenerLimits), FlagError> {
-    let (mut request, extended) = parse_all(words)?;
-    if let Request::Serve(_, notices) = &mut request {
-        notices.extend(extended.flags.iter().map(|flag| without_effect(flag)));
-    }
-    Ok((request, extended.limits))
-}
-
-/// Parses the arguments after the program's name, for [`Manager::build_extended`](crate::Manager::build_extended).
-///
-/// # Errors
-/// When a flag is unknown, or its value cannot be used.
-pub fn parse_all(words: impl IntoIterator<Item = OsString>) -> Result<(Request, Extended), FlagError> {
     let (mut config, mut notices, mut collects_garbage) = (Config::default(), Vec::new(), true);
-    let mut extended = Extended::default();
     let mut common = Common::new(config.leader_election.clone(), config.serving.clone());
     let is_switch = |name: &str| SWITCHES.contains(&name) || table::has(table::IDLE_SWITCHES, name);
     for flag in flags::split(words, is_switch, is_known) {
         let flag = flag?;
         let (name, value) = (flag.name.as_str(), flag.value.as_str());
         let invalid = |why| flag.invalid(why);
-        if let Some(result) = extended.set(name, value) {
+        if let Some(result) = config.controller_settings.set(name, value) {
             result.map_err(invalid)?;
             continue;
         }
         match name {
-            "help" | "h" => return Ok((Request::Help, extended)),
-            "version" => return Ok((Request::Version, extended)),
+            "help" | "h" => return Ok(Request::Help),
+            "version" => return Ok(Request::Version),
             _ if is_idle(name) => notices.push(without_effect(name)),
             _ if common.set(&flag)? => {}
             _ if !table::has(table::WORKING, name) => return Err(FlagError::Unknown(name.to_owned())),
@@ -152,9 +127,8 @@ pub fn parse_all(words: impl IntoIterator<Item = OsString>) -> Result<(Request, 
     notices.extend(absent(&config));
     notices.extend(common.finish());
     let Common { kubeconfig, master, verbosity, logs_json, leader_election, serving, limits, .. } = common;
-    let config = Config { kubeconfig, master, verbosity, logs_json, leader_election, serving, ..config };
-    extended.limits = limits;
-    Ok((Request::Serve(Box::new(config), notices), extended))
+    let config = Config { kubeconfig, master, verbosity, logs_json, leader_election, serving, limits, ..config };
+    Ok(Request::Serve(Box::new(config), notices))
 }
 
 const SWITCHES: [&str; 5] = [
@@ -173,14 +147,14 @@ fn is_known(name: &str) -> bool {
     table::has(table::WORKING, name)
         || is_idle(name)
         || name.starts_with("tls-")
-        || Extended::default().set(name, "").is_some()
+        || ControllerSettings::default().set(name, "").is_some()
 }
 
 /// Controllers that are asked for by name and are not here.
 fn absent(config: &Config) -> Vec<String> {
     let named = config.controllers.iter().filter(|word| *word != "*" && !word.starts_with('-'));
-    let extended = Extended::default().controllers();
-    let ours: Vec<&str> = extended.iter().map(|(name, _)| *name).chain(table::OURS).collect();
+    let others = ControllerSettings::default().controllers();
+    let ours: Vec<&str> = others.iter().map(|(name, _)| *name).chain(table::OURS).collect();
     let missing = named.filter(|word| {
         !ours.iter().any(|name| Config { controllers: vec![(*word).clone()], ..Config::default() }.runs(name))
     });
@@ -260,12 +234,11 @@ mod tests {
 
     #[test]
     fn the_command_lines_of_kubeadm_and_kwokctl_are_followed() {
-        let (from_kubeadm, notices) = config(KUBEADM);
+        let (from_kubeadm, _) = config(KUBEADM);
         assert!(from_kubeadm.use_service_account_credentials && from_kubeadm.runs("namespace-controller"));
         assert_eq!(from_kubeadm.serving.address.to_string(), "127.0.0.1");
-        assert!(notices.contains(&"--cluster-cidr has no effect in this version".to_owned()), "{notices:?}");
         let arguments = KUBEADM.split_ascii_whitespace().chain(["--controllers=ttl"]).map(OsString::from);
-        let Ok((Request::Serve(_, notices), _)) = parse_all(arguments) else { panic!("kubeadm's flags are valid") };
+        let Ok(Request::Serve(_, notices)) = parse(arguments) else { panic!("kubeadm's flags are valid") };
         assert!(!notices.iter().any(|notice| notice.contains("cidr") || notice.contains("signer")), "{notices:?}");
         assert!(notices.contains(&"there is no controller \"ttl\" in this version".to_owned()), "{notices:?}");
 
@@ -276,7 +249,7 @@ mod tests {
     #[test]
     fn no_flag_of_a_controller_is_listed_as_without_effect() {
         let idle = [table::IDLE_SWITCHES, table::IDLE_VALUES].into_iter().flat_map(str::split_ascii_whitespace);
-        let working: Vec<_> = idle.filter(|name| Extended::default().set(name, "").is_some()).collect();
+        let working: Vec<_> = idle.filter(|name| ControllerSettings::default().set(name, "").is_some()).collect();
         assert_eq!(working, [""; 0]);
     }
 
@@ -295,7 +268,7 @@ mod tests {
             r#"invalid argument "maybe" for "--leader-elect" flag: strconv.ParseBool: parsing "maybe": invalid syntax"#
         );
         assert!(said("--controllers=foo").ends_with(r#""foo" is not in the list of known controllers"#));
-        assert_eq!(read("--version"), Ok(Request::Version));
+        assert!(matches!(read("--version"), Ok(Request::Version)));
     }
 
     #[test]
@@ -304,8 +277,6 @@ mod tests {
             ("--tls-cert-file=a", "serving a self-signed certificate"),
             ("--tls-cipher-suites=TLS_RSA_WITH_AES_128_CBC_SHA", "only TLS 1.3 is served"),
             ("--tls-curve-preferences=4588", "it names none of 23, 24 and 29"),
-            // `parse` drops the limits.
-            ("--disable-http2-serving", "--disable-http2-serving has no effect in this version"),
         ] {
             assert!(config(line).1.iter().any(|notice| notice.ends_with(expected)), "{line}");
         }

@@ -35,7 +35,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_util::sync::CancellationToken;
 
-use super::{Config, ListenerLimits, Request, parse, parse_with_limits, table};
+use super::{Config, Request, parse, table};
 use crate::Manager;
 use crate::owner::Owner;
 use crate::resources::{NAMESPACES, PODS, SERVICE_ACCOUNTS};
@@ -76,7 +76,7 @@ fn every_working_flag_has_a_check() {
     let working: BTreeSet<&str> = table::WORKING.split_whitespace().collect();
     let unmatched: Vec<_> = checked.symmetric_difference(&working).collect();
     assert!(unmatched.is_empty(), "marked as working without a check, or the reverse: {unmatched:?}");
-    let (config, _) = Checks::new().parse("-v=4 --logging-format=json --leader-elect-resource-lock=leases");
+    let config = Checks::new().parse("-v=4 --logging-format=json --leader-elect-resource-lock=leases");
     assert_eq!((config.verbosity, config.logs_json), (4, true));
     assert!(parse(["--leader-elect-resource-lock=endpoints".into()]).is_err());
 }
@@ -84,7 +84,7 @@ fn every_working_flag_has_a_check() {
 #[tokio::test]
 async fn election_timings_that_cannot_work_are_rejected() {
     let build =
-        |flags: &str| Manager::build(Checks::new().parse(&format!("--master=http://unused --secure-port=0 {flags}")).0);
+        |flags: &str| Manager::build(Checks::new().parse(&format!("--master=http://unused --secure-port=0 {flags}")));
     let error = fairlead_errors::chain(&build("--leader-elect-lease-duration=5s").unwrap_err());
     assert!(error.ends_with("10s must be less than --leader-elect-lease-duration, which is 5s"), "{error}");
     assert!(build("--leader-elect-retry-period=10s").is_err());
@@ -128,25 +128,24 @@ impl Checks {
     }
 
     /// `$/` stands for the scenario's directory.
-    fn parse(&self, flags: &str) -> (Config, ListenerLimits) {
+    fn parse(&self, flags: &str) -> Config {
         let names = flags.split_whitespace().filter_map(|flag| flag.trim_start_matches('-').split('=').next());
         self.given.borrow_mut().extend(names.map(str::to_owned));
         let directory = format!("{}/", self.directory.path().display());
-        match parse_with_limits(flags.split_whitespace().map(|flag| flag.replace("$/", &directory).into())).unwrap() {
-            (Request::Serve(config, notices), limits) if notices.is_empty() => (*config, limits),
+        match parse(flags.split_whitespace().map(|flag| flag.replace("$/", &directory).into())).unwrap() {
+            Request::Serve(config, notices) if notices.is_empty() => *config,
             other => panic!("{other:?}"),
         }
     }
 
     /// Runs a manager on sockets until the result is dropped.
     fn start(&self, flags: &str) -> JoinSet<()> {
-        let (config, limits) = self.parse(flags);
-        run(Manager::build_with_limits(config, limits).unwrap())
+        run(Manager::build(self.parse(flags)).unwrap())
     }
 
     /// Runs a manager against the API server in memory until the result is dropped.
     fn start_over(&self, flags: &str, work: &Link, election: &Link) -> JoinSet<()> {
-        run(Manager::over(self.parse(flags).0, work.client(1), election.client(2)))
+        run(Manager::over(self.parse(flags), work.client(1), election.client(2)))
     }
 }
 

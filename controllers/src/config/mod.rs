@@ -1,6 +1,6 @@
 //! What the controllers are told when they start: a struct, and upstream's flags for it.
 
-mod extended;
+mod controller_settings;
 mod flags;
 #[cfg(test)]
 mod flags_test;
@@ -9,13 +9,13 @@ mod table;
 use std::path::PathBuf;
 
 use fairlead_client::rest::Source;
+use fairlead_component::{LeaderElection, ListenerLimits, Serving};
 
-pub use extended::Extended;
-pub use fairlead_component::{LeaderElection, ListenerLimits, Serving};
-pub use flags::{FlagError, Request, parse, parse_all, parse_with_limits, usage};
+pub use controller_settings::ControllerSettings;
+pub use flags::{FlagError, Request, parse, usage};
 
 /// Settings of the controllers; defaults are kube-controller-manager's.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct Config {
     /// The kubeconfig with the API server; without it and `master`, the pod's own.
     pub kubeconfig: Option<PathBuf>,
@@ -37,6 +37,8 @@ pub struct Config {
     pub leader_election: LeaderElection,
     /// Where health and metrics are served.
     pub serving: Serving,
+    /// Restrictions on that port.
+    pub limits: ListenerLimits,
     /// The CA that pods are to trust; the kubeconfig's when `None`.
     pub root_ca: Option<Source>,
     /// The key that signs the tokens of service accounts; without it no secrets are filled with tokens.
@@ -47,6 +49,8 @@ pub struct Config {
     pub concurrent_gc_syncs: usize,
     /// Secrets and accounts that are looked at at the same time. Default 5.
     pub concurrent_service_account_token_syncs: usize,
+    /// The settings of the controllers in other crates.
+    pub controller_settings: ControllerSettings,
 }
 
 impl Default for Config {
@@ -62,11 +66,13 @@ impl Default for Config {
             logs_json: false,
             leader_election: LeaderElection::named("kube-controller-manager"),
             serving: Serving::on(10257),
+            limits: ListenerLimits::default(),
             root_ca: None,
             service_account_private_key_file: None,
             concurrent_namespace_syncs: 10,
             concurrent_gc_syncs: 20,
             concurrent_service_account_token_syncs: 5,
+            controller_settings: ControllerSettings::default(),
         }
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fairlead_api::object::Object;
 use fairlead_api::status::Reason;
+use fairlead_client::controller::{Error, Next, Reconciler, Writer};
 use fairlead_client::events::{Recorder, Severity};
 use fairlead_client::planted::{self, Bug};
 use fairlead_client::recent::Recent;
@@ -15,9 +16,7 @@ use super::Relations;
 use super::graph::{Ending, FOREGROUND, Node, ORPHAN, Uid};
 use super::monitors::Monitors;
 use super::plan::{Action, Dependents, Fate, plan, without_finalizer, without_owners};
-use crate::error::Error;
 use crate::owner::Owner;
-use crate::reconcile::{Next, Reconciler};
 
 /// Owners that are remembered to be gone; a uid never comes back.
 const GONE_MAX: usize = 500;
@@ -41,7 +40,7 @@ pub(super) struct Collector {
 impl Reconciler for Collector {
     type Key = Uid;
 
-    async fn reconcile(&self, uid: &Uid) -> Result<Next, Error> {
+    async fn reconcile(&self, uid: &Uid, _: &Writer) -> Result<Next, Error> {
         let known = {
             let graph = self.relations.graph();
             let node = graph.node(uid).cloned();
@@ -153,7 +152,7 @@ impl Collector {
         // An owner whose kind is not served may still exist, or be restored later.
         let unserved = || match self.relations.graph().is_deleted(owner, object.namespace()) {
             true => Ok(Some(Fate::Gone)),
-            false => Err(Error::NotYet(format!("the server has no resource for an owner of kind {kind}"))),
+            false => Err(Error::Other(format!("the server has no resource for an owner of kind {kind}"))),
         };
         let Some(resource) = self.monitors.resource(&kind) else { return unserved() };
         if resource.namespaced && object.namespace().is_empty() {

@@ -18,12 +18,9 @@ mod plan;
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use fairlead_client::cache::Processor;
+use fairlead_client::controller::{Context, Error};
 use fairlead_client::workqueue::Queue;
 
-use crate::context::Context;
-use crate::error::Error;
-use crate::reconcile::work;
 use graph::{Graph, Uid};
 use monitors::Monitors;
 
@@ -50,10 +47,12 @@ impl Relations {
 ///
 /// # Errors
 /// When it has panicked.
-pub async fn run(context: Context) -> Result<(), Error> {
-    let queue = context.queue("garbage_collector_attempt_to_delete");
-    let relations = Relations { graph: Arc::default(), queue: queue.clone() };
-    let client = context.client("generic-garbage-collector")?;
+pub(crate) async fn run(context: Context, workers: usize) -> Result<(), Error> {
+    let controller = context
+        .controller("garbage_collector_attempt_to_delete", "generic-garbage-collector")?
+        .logged_as("garbage_collector");
+    let relations = Relations { graph: Arc::default(), queue: controller.queue().clone() };
+    let client = controller.client().clone();
     let monitors = Arc::new(Monitors::new(relations.clone(), client.clone()));
     let watching = monitors.run(&context);
     tokio::pin!(watching);
@@ -62,10 +61,7 @@ pub async fn run(context: Context) -> Result<(), Error> {
         ended = &mut watching => return ended,
         () = monitors.complete() => {}
     }
-    let recorder = context.recorder("garbage-collector-controller", &client);
+    let recorder = controller.recorder("garbage-collector-controller");
     let collector = act::Collector::new(client, relations, Arc::clone(&monitors), recorder);
-    let workers = context.config.concurrent_gc_syncs;
-    let working =
-        work("garbage_collector", (Processor::default(), queue), workers, collector, context.shutdown.clone());
-    tokio::try_join!(watching, working).map(drop)
+    tokio::try_join!(watching, controller.run(workers, collector)).map(drop)
 }

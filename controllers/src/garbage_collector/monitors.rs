@@ -10,6 +10,7 @@ use std::time::Duration;
 use fairlead_api::gvk::GroupVersionKind;
 use fairlead_api::object::Object;
 use fairlead_client::cache::{Delta, Informer, InformerOptions, Processor};
+use fairlead_client::controller::{Context, Error};
 use fairlead_client::rest::discovery::Discovery;
 use fairlead_client::rest::{Client, Resource, Selection};
 use fairlead_errors::chain;
@@ -18,8 +19,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Relations;
-use crate::context::Context;
-use crate::error::Error;
 
 /// How long after a definition has changed the server is asked what it offers.
 const SETTLING_TIME: Duration = Duration::from_secs(1);
@@ -98,7 +97,7 @@ impl Monitors {
         loop {
             let asked_again = tokio::select! {
                 biased;
-                () = context.shutdown.cancelled() => return Ok(()),
+                () = context.shutdown().cancelled() => return Ok(()),
                 Err(_) = handlers.join() => return Err(Error::Panicked("garbage_collector")),
                 () = self.changed.notified() => false,
                 () = tokio::time::sleep(wait) => true,
@@ -108,7 +107,7 @@ impl Monitors {
                 tokio::time::sleep(settling).await;
                 self.client.discover().await
             };
-            let Some(found) = context.shutdown.run_until_cancelled(asking).await else { return Ok(()) };
+            let Some(found) = context.shutdown().run_until_cancelled(asking).await else { return Ok(()) };
             wait = match found {
                 Ok(found) => {
                     self.follow(context, &found, &mut handlers);
@@ -154,11 +153,13 @@ impl Monitors {
     }
 
     fn monitor(&self, context: &Context, resource: &Resource, handlers: &mut Processor) -> Monitor {
-        let stop = context.shutdown.child_token();
+        let stop = context.shutdown().child_token();
         let options = InformerOptions { selection: Selection::default(), trim };
         // A second watch would have every event decoded twice.
-        let shared = context.typed.started_informer(resource);
-        let informer = shared.unwrap_or_else(|| context.metadata_informer(resource, options, stop.clone()));
+        let shared = context.started_informer(resource);
+        let informer = shared.unwrap_or_else(|| {
+            context.start(Informer::new(context.client().api(resource).metadata(), options), stop.clone())
+        });
         let (changes, relations, known) = (informer.changes(None), self.relations.clone(), Arc::new(resource.clone()));
         let told = changes.synced();
         let offers_changed = is_among(resource, &DEFINITIONS).then(|| Arc::clone(&self.changed));

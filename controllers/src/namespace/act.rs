@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use fairlead_api::object::Object;
 use fairlead_client::clock;
+use fairlead_client::controller::{Error, Next};
 use fairlead_client::rest::discovery::Offer;
 use fairlead_client::rest::{Api, Client, DeleteOptions, Error as RequestError, ListOptions, Propagation};
 use fairlead_errors::chain;
@@ -11,8 +12,6 @@ use futures::StreamExt as _;
 use futures::stream;
 
 use super::plan::{Findings, Left, finalized, grace_seconds, with_status};
-use crate::error::Error;
-use crate::reconcile::Next;
 use crate::resources::{NAMESPACES, PODS};
 
 /// Resources of a namespace that are emptied at the same time.
@@ -31,7 +30,7 @@ pub(super) async fn terminate(client: &Client, mut namespace: Object) -> Result<
     if !findings.failures.is_empty() || findings.discovery.is_some() {
         let name = namespace.name();
         let failures = findings.discovery.into_iter().map(|(_, why)| why).chain(findings.failures);
-        return Err(Error::NotYet(format!(
+        return Err(Error::Other(format!(
             "namespace {name} is not empty: {}",
             failures.collect::<Vec<_>>().join(", ")
         )));

@@ -9,51 +9,40 @@ mod plan;
 
 use std::time::Duration;
 
-use fairlead_client::cache::{Key, Processor};
-use fairlead_client::rest::Client;
+use fairlead_client::cache::Key;
+use fairlead_client::controller::{Context, Error, Next, Reconciler, Writer};
+use fairlead_typed::core_v1::Namespace;
 
-use crate::context::Context;
-use crate::error::Error;
-use crate::reconcile::{Next, Reconciler, work};
 use crate::resources::NAMESPACES;
 pub(crate) use plan::is_active;
 
 /// How long after its deletion a namespace is left alone.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// It asks for every resource of every namespace that ends.
-const PACE: u32 = 20;
+pub(crate) const ACCOUNT: &str = "namespace-controller";
 
-struct Terminator {
-    client: Client,
-}
+struct Terminator;
 
 /// Runs until the end of the term.
 ///
 /// # Errors
 /// When it has panicked.
-pub async fn run(context: Context) -> Result<(), Error> {
-    let queue = context.queue::<Key>("namespace");
-    let namespaces = context.informer(&NAMESPACES);
-    let mut handlers = Processor::default();
-    let ending = queue.clone();
-    handlers.add(namespaces.every_change(), move |delta| {
-        let namespace = delta.object();
-        if namespace.deletion_timestamp().is_some() {
-            ending.add_after(Key::of(namespace), GRACE);
+pub(crate) async fn run(context: Context, workers: usize) -> Result<(), Error> {
+    let mut controller = context.controller("namespace", ACCOUNT)?;
+    controller.watch::<Namespace>(|delta, queue| {
+        if delta.object().deletion_timestamp().is_some() {
+            queue.add_after(delta.key(), GRACE);
         }
     });
-    let reconciler = Terminator { client: context.busy_client("namespace-controller", PACE)? };
-    let workers = context.config.concurrent_namespace_syncs;
-    work("namespace", (handlers, queue), workers, reconciler, context.shutdown.clone()).await
+    controller.run(workers, Terminator).await
 }
 
 impl Reconciler for Terminator {
     type Key = Key;
 
-    async fn reconcile(&self, key: &Key) -> Result<Next, Error> {
+    async fn reconcile(&self, key: &Key, writer: &Writer) -> Result<Next, Error> {
         // Others write to a namespace that ends too: only its state of now counts.
-        let namespace = match self.client.api(&NAMESPACES).get(key.name()).await {
+        let namespace = match writer.client().api(&NAMESPACES).get(key.name()).await {
             Ok(namespace) => namespace,
             Err(error) if error.is_not_found() => return Ok(Next::Done),
             Err(error) => return Err(error.into()),
@@ -61,6 +50,6 @@ impl Reconciler for Terminator {
         if namespace.deletion_timestamp().is_none() || plan::is_finalized(&namespace) {
             return Ok(Next::Done);
         }
-        act::terminate(&self.client, namespace).await
+        act::terminate(writer.client(), namespace).await
     }
 }

@@ -14,12 +14,12 @@ use std::collections::HashMap;
 
 use fairlead_api::gvk::{GroupVersion, GroupVersionKind};
 use fairlead_api::object::{Map, Object, Value};
-use fairlead_client::cache::{Key, Lister, Processor};
+use fairlead_client::cache::Key;
+use fairlead_client::controller::{Context, Error, Next, Reconciler, Writer};
 use fairlead_client::rest::Client;
+use fairlead_client::typed::Lister;
+use fairlead_typed::admissionregistration_v1::ValidatingAdmissionPolicy;
 
-use crate::context::Context;
-use crate::error::Error;
-use crate::reconcile::{Next, Reconciler, work};
 use crate::resources::POLICIES;
 
 const NAME: &str = "validatingadmissionpolicy-status";
@@ -32,8 +32,7 @@ pub type TypeCheck = fn(policy: &Object, kinds: &[(GroupVersionKind, Map)], para
 pub type Warning = (String, String);
 
 struct Checker {
-    client: Client,
-    policies: Lister,
+    policies: Lister<ValidatingAdmissionPolicy>,
     check: TypeCheck,
 }
 
@@ -41,18 +40,11 @@ struct Checker {
 ///
 /// # Errors
 /// When it has panicked.
-pub async fn run(context: Context) -> Result<(), Error> {
-    let Some(check) = context.type_check else { return Ok(()) };
-    let queue = context.queue::<Key>(NAME);
-    let informer = context.informer(&POLICIES);
-    if !context.synced([&informer]).await {
-        return Ok(());
-    }
-    let (policies, changed) = (informer.lister(), queue.clone());
-    let mut handlers = Processor::default();
-    handlers.add(informer.every_change(), move |delta| changed.add(Key::of(delta.object())));
-    let client = context.client("validatingadmissionpolicy-status-controller")?;
-    work(NAME, (handlers, queue), 5, Checker { client, policies, check }, context.shutdown.clone()).await
+pub(crate) async fn run(context: Context, check: Option<TypeCheck>) -> Result<(), Error> {
+    let Some(check) = check else { return Ok(()) };
+    let mut controller = context.controller(NAME, "validatingadmissionpolicy-status-controller")?;
+    let policies = controller.watch(|delta, queue| queue.add(delta.key()));
+    controller.run(5, Checker { policies, check }).await
 }
 
 /// The server's documents, each asked for once.
@@ -79,10 +71,11 @@ impl Documents<'_> {
 impl Reconciler for Checker {
     type Key = Key;
 
-    async fn reconcile(&self, key: &Key) -> Result<Next, Error> {
+    async fn reconcile(&self, key: &Key, writer: &Writer) -> Result<Next, Error> {
         let Some(policy) = self.policies.get(key).filter(|policy| plan::is_due(policy)) else { return Ok(Next::Done) };
-        let offers = self.client.discover().await?.offers;
-        let mut documents = Documents { client: &self.client, known: HashMap::new() };
+        let client = writer.client();
+        let offers = client.discover().await?.offers;
+        let mut documents = Documents { client, known: HashMap::new() };
         let mut kinds = Vec::new();
         for kind in plan::kinds(&policy, &offers) {
             if let Some(schema) = documents.schema(&kind).await? {
@@ -94,7 +87,7 @@ impl Reconciler for Checker {
             None => None,
         };
         let status = plan::status(&policy, (self.check)(&policy, &kinds, parameters.as_ref()));
-        self.client.api(&POLICIES).subresource("status").apply(&status, NAME, true).await?;
+        client.api(&POLICIES).subresource("status").apply(&status, NAME, true).await?;
         Ok(Next::Done)
     }
 }

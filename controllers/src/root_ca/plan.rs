@@ -2,7 +2,6 @@
 
 use fairlead_api::object::{Map, Object};
 
-use crate::action::Action;
 use crate::namespace::is_active;
 use crate::resources::CONFIG_MAPS;
 
@@ -15,9 +14,10 @@ const DESCRIPTION_TEXT: &str = "Contains a CA bundle that can be used to verify 
     such as the internal service IP or kubernetes.default.svc. No other usage is guaranteed across distributions of \
     Kubernetes clusters.";
 
-pub(super) fn plan(namespace: &Object, config_map: Option<&Object>, ca: &str) -> Vec<Action> {
+/// The config map to write; `None` when all is as it should be.
+pub(super) fn plan(namespace: &Object, config_map: Option<&Object>, ca: &str) -> Option<Object> {
     if !is_active(namespace) {
-        return Vec::new();
+        return None;
     }
     let mut wanted = match config_map {
         Some(there) => there.clone(),
@@ -30,11 +30,7 @@ pub(super) fn plan(namespace: &Object, config_map: Option<&Object>, ca: &str) ->
     };
     wanted.metadata_mut().map_entry("annotations").insert(DESCRIPTION, DESCRIPTION_TEXT);
     wanted.fields.insert("data", Map::from_iter([(DATA_KEY, ca)]));
-    match config_map {
-        None => vec![Action::Create(wanted)],
-        Some(there) if *there != wanted => vec![Action::Update(wanted)],
-        Some(_) => Vec::new(),
-    }
+    (config_map != Some(&wanted)).then_some(wanted)
 }
 
 #[cfg(test)]
@@ -47,12 +43,12 @@ mod tests {
         let mut namespace = Object { kind: NAMESPACES.gvk(), fields: Map::new() };
         namespace.set_name("a");
         namespace.fields.map_entry("status").insert("phase", "Active");
-        let Some(Action::Create(mut map)) = plan(&namespace, None, "CA").pop() else { panic!() };
+        let mut map = plan(&namespace, None, "CA").unwrap();
         assert_eq!((map.namespace(), map.name()), ("a", NAME));
-        assert_eq!(plan(&namespace, Some(&map), "CA"), []);
+        assert_eq!(plan(&namespace, Some(&map), "CA"), None);
         map.fields.map_entry("data").insert("more", "x");
-        assert!(matches!(&plan(&namespace, Some(&map), "CA")[..], [Action::Update(right)] if right != &map));
+        assert!(plan(&namespace, Some(&map), "CA").is_some_and(|right| right != map));
         namespace.fields.map_entry("status").insert("phase", "Terminating");
-        assert_eq!(plan(&namespace, None, "CA"), []);
+        assert_eq!(plan(&namespace, None, "CA"), None);
     }
 }

@@ -10,75 +10,77 @@ mod plan;
 use std::sync::Arc;
 
 use fairlead_api::object::Object;
-use fairlead_client::cache::{Index, InformerOptions, Key, Lister, Processor};
-use fairlead_client::rest::{Client, Selection};
+use fairlead_client::cache::Key;
+use fairlead_client::controller::{Context, Controller, Error, Next, Reconciler, Writer};
+use fairlead_client::rest::{Client, DeleteOptions, Propagation, Selection};
+use fairlead_client::typed::{Index, Lister};
+use fairlead_typed::core_v1::{Secret, ServiceAccount};
 
-use crate::context::Context;
-use crate::error::Error;
-use crate::reconcile::{Next, Reconciler, work};
+use crate::config::Config;
 use crate::resources::{SECRETS, SERVICE_ACCOUNTS};
 use crate::root_ca;
 use jwt::Signer;
-use plan::{TYPE, account_of, is_for, plan};
+use plan::{Action, TYPE, account_of, is_for, plan};
 
-const BY_ACCOUNT: &str = "account";
+const BY_ACCOUNT: Index<Secret> =
+    Index::new("account", |secret| account_of(secret).map(|key| key.to_string()).into_iter().collect());
 
 struct Tokens {
-    client: Client,
     signer: Signer,
     ca: Option<String>,
-    secrets: Lister,
-    accounts: Lister,
+    secrets: Lister<Secret>,
+    accounts: Lister<ServiceAccount>,
 }
 
 /// Runs until the end of the term. Without a key there is nothing to sign with.
 ///
 /// # Errors
 /// When the key or the CA cannot be used, or it has panicked.
-pub async fn run(context: Context) -> Result<(), Error> {
-    let Some(key) = &context.config.service_account_private_key_file else {
+pub(crate) async fn run(context: Context, config: Arc<Config>) -> Result<(), crate::Error> {
+    let Some(key) = &config.service_account_private_key_file else {
         tracing::warn!(
             "--service-account-private-key-file is not set: service account token Secrets are not populated"
         );
         return Ok(());
     };
-    let unusable = |setting| move |source| Error::File { setting, source };
+    let unusable = |setting| move |source| crate::Error::File { setting, source };
     let key = tokio::fs::read(key).await.map_err(|error| unusable("service-account-private-key-file")(error.into()))?;
     let signer = Signer::read(&key).map_err(unusable("service-account-private-key-file"))?;
-    let ca = match &context.config.root_ca {
+    let ca = match &config.root_ca {
         None => None,
         Some(source) => Some(root_ca::text(source).await?),
     };
-    let queue = context.queue::<Key>("serviceaccount_tokens_secret");
-    let accounts = context.informer(&SERVICE_ACCOUNTS);
+    // It acts as the manager itself.
+    let mut controller = Controller::new(&context, "serviceaccount_tokens_secret", context.client().clone())
+        .logged_as("serviceaccount_tokens");
     let selection = Selection { fields: format!("type={TYPE}"), ..Selection::default() };
-    let secrets = context.own_informer(&SECRETS, InformerOptions { selection, ..InformerOptions::default() });
-    secrets.index(Index::new(BY_ACCOUNT, |secret| account_of(secret).map(|key| key.to_string()).into_iter().collect()));
-    if !context.synced([&accounts, &secrets]).await {
-        return Ok(());
-    }
-    let mut handlers = Processor::default();
-    let changed = queue.clone();
-    handlers.add(secrets.every_change(), move |delta| changed.add(Key::of(delta.object())));
-    let (changed, of_account) = (queue.clone(), secrets.lister());
-    handlers.add(accounts.every_change(), move |delta| {
-        let account = Key::of(delta.object()).to_string();
-        of_account.indexed(BY_ACCOUNT, &account).iter().for_each(|secret| changed.add(Key::of(secret)));
+    let informer = context.partial_informer::<Secret>("", selection);
+    let secrets = controller.watch_partial(&informer, |delta, queue| queue.add(delta.key()));
+    let of_account = secrets.clone();
+    let accounts = controller.watch::<ServiceAccount>(move |delta, queue| {
+        of_account.indexed(&BY_ACCOUNT, &delta.key().to_string()).iter().for_each(|secret| queue.add(Key::of(secret)));
     });
-    let workers = context.config.concurrent_service_account_token_syncs;
-    let tokens =
-        Tokens { client: context.root_client(), signer, ca, secrets: secrets.lister(), accounts: accounts.lister() };
-    work("serviceaccount_tokens", (handlers, queue), workers, tokens, context.shutdown.clone()).await
+    Ok(controller.run(config.concurrent_service_account_token_syncs, Tokens { signer, ca, secrets, accounts }).await?)
 }
 
 impl Reconciler for Tokens {
     type Key = Key;
 
-    async fn reconcile(&self, key: &Key) -> Result<Next, Error> {
+    async fn reconcile(&self, key: &Key, writer: &Writer) -> Result<Next, Error> {
         let Some(secret) = self.secrets.get(key) else { return Ok(Next::Done) };
-        let account = self.account(&secret).await?;
-        for action in plan(&secret, account.as_deref(), self.ca.as_deref(), &self.signer).map_err(Error::NotYet)? {
-            action.perform(&self.client, &SECRETS).await?;
+        let account = self.account(writer.client(), &secret).await?;
+        let api = writer.client().api(&SECRETS).within(secret.namespace());
+        match plan(&secret, account.as_ref(), self.ca.as_deref(), &self.signer).map_err(Error::Other)? {
+            Some(Action::Update(filled)) => drop(api.update(&filled).await?),
+            Some(Action::Delete) => {
+                let options =
+                    DeleteOptions { propagation: Some(Propagation::Background), ..DeleteOptions::of(&secret) };
+                match api.delete(secret.name(), &options).await {
+                    Err(error) if error.is_not_found() => {}
+                    deleted => drop(deleted?),
+                }
+            }
+            None => {}
         }
         Ok(Next::Done)
     }
@@ -86,13 +88,13 @@ impl Reconciler for Tokens {
 
 impl Tokens {
     /// The account that a secret names; what the informer does not know is asked for.
-    async fn account(&self, secret: &Object) -> Result<Option<Arc<Object>>, Error> {
+    async fn account(&self, client: &Client, secret: &Object) -> Result<Option<Object>, Error> {
         let Some(key) = account_of(secret) else { return Ok(None) };
         if let Some(known) = self.accounts.get(&key).filter(|known| is_for(secret, known)) {
-            return Ok(Some(known));
+            return Ok(Some(Object::clone(&known)));
         }
-        match self.client.api(&SERVICE_ACCOUNTS).within(key.namespace()).get(key.name()).await {
-            Ok(account) => Ok(Some(Arc::new(account))),
+        match client.api(&SERVICE_ACCOUNTS).within(key.namespace()).get(key.name()).await {
+            Ok(account) => Ok(Some(account)),
             Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error.into()),
         }

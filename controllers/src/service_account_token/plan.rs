@@ -4,17 +4,22 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use fairlead_api::object::{Map, Object, Value};
 use fairlead_client::cache::Key;
-use fairlead_client::rest::Propagation;
 use fairlead_client::token_refresh;
 
 use super::jwt::Signer;
-use crate::action::Action;
 
 /// The type of these secrets.
 pub(super) const TYPE: &str = "kubernetes.io/service-account-token";
 
 const ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
 const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
+
+/// What is done to a secret, unless it has changed since it was read.
+#[derive(Debug, PartialEq)]
+pub(super) enum Action {
+    Update(Object),
+    Delete,
+}
 
 fn annotation<'o>(secret: &'o Object, name: &str) -> &'o str {
     secret.annotations().find(|(each, _)| *each == name).map_or("", |(_, value)| value)
@@ -40,10 +45,10 @@ pub(super) fn plan(
     account: Option<&Object>,
     ca: Option<&str>,
     signer: &Signer,
-) -> Result<Vec<Action>, String> {
+) -> Result<Option<Action>, String> {
     let account = account.filter(|account| is_for(secret, account));
     let Some(account) = account else {
-        return Ok(vec![Action::Delete(secret.clone(), Propagation::Background)]);
+        return Ok(Some(Action::Delete));
     };
     let mut filled = secret.clone();
     filled.metadata_mut().map_entry("annotations").insert(ACCOUNT_UID, account.uid());
@@ -70,7 +75,7 @@ pub(super) fn plan(
             data.insert(token_refresh::PREVIOUS_TOKEN, old);
         }
     }
-    Ok(if filled == *secret { Vec::new() } else { vec![Action::Update(filled)] })
+    Ok((filled != *secret).then_some(Action::Update(filled)))
 }
 
 /// Such tokens do not expire; the server looks whether secret and account are still there.
@@ -107,14 +112,13 @@ mod tests {
         let mut secret = object(SECRETS.gvk(), "s", "u2");
         secret.metadata_mut().map_entry("annotations").insert(ACCOUNT_NAME, "a");
         assert_eq!(account_of(&secret), Some(Key::new("x", "a")));
-        let planned =
-            |secret: &Object, account: Option<&Object>| plan(secret, account, Some("CA"), &signer).unwrap().pop();
+        let planned = |secret: &Object, account: Option<&Object>| plan(secret, account, Some("CA"), &signer).unwrap();
         let Some(Action::Update(filled)) = planned(&secret, Some(&account)) else { panic!() };
         assert_eq!(filled.fields.get("data").unwrap().as_map().unwrap().len(), 3);
         assert_eq!(planned(&filled, Some(&account)), None);
         let another = object(SERVICE_ACCOUNTS.gvk(), "a", "u3");
         for account in [None, Some(&another)] {
-            assert!(matches!(planned(&filled, account), Some(Action::Delete(..))));
+            assert!(matches!(planned(&filled, account), Some(Action::Delete)));
         }
     }
 
@@ -123,7 +127,7 @@ mod tests {
         let [old, new] =
             [(); 2].map(|()| Signer::read(rcgen::KeyPair::generate().unwrap().serialize_pem().as_bytes()).unwrap());
         let account = object(SERVICE_ACCOUNTS.gvk(), "a", "u1");
-        let settled = |secret: &Object, signer| match plan(secret, Some(&account), None, signer).unwrap().pop() {
+        let settled = |secret: &Object, signer| match plan(secret, Some(&account), None, signer).unwrap() {
             Some(Action::Update(filled)) => filled,
             _ => secret.clone(),
         };

@@ -25,8 +25,6 @@ mod wireguard;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
-pub use fairlead_cni::{Attachment, Error, PluginList, netlink};
-pub use fairlead_nft::addresses;
 use fairlead_nft::{Text, text};
 use fairlead_overlay::Encapsulation;
 use ipnet::{IpNet, Ipv4Net};

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use fairlead_client::tls::{Trust, client_config};
 use fairlead_errors::chain;
+use fairlead_tls::client::{Trust, client_config};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};

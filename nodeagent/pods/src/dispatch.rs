@@ -7,8 +7,8 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_cause::{Cause, Trigger};
 use fairlead_client::cache::InformerOptions;
-use fairlead_client::cause::{Cause, Trigger};
 use fairlead_client::planted::{self, Bug};
 use fairlead_client::rest::Selection;
 use fairlead_client::typed::{Api, Cached, Delta, Informer, Lister};

@@ -39,7 +39,6 @@ mod status;
 mod token_key;
 mod worker;
 
-pub use fairlead_volume::Usage;
 pub use log_collector::LogCollector;
 pub use manager::{DiskUsage, PodManager};
 pub use settings::{Dependencies, Settings};

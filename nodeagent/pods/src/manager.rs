@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_cri::{Labels, label, v1};
+use fairlead_csi::VolumeStats;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Pod, PodStatus};
-use fairlead_volume::{Usage, VolumeStats, blocking, directory_usage, plugin_name, volume_usage};
+use fairlead_volume::{Usage, blocking, directory_usage, plugin_name, volume_usage};
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_api::object::{Map, Value};
-use fairlead_client::cause::Triggers;
+use fairlead_cause::Triggers;
 use fairlead_client::rest::{self, DeleteOptions, Patch};
 use fairlead_client::typed::{Api, Cached};
 use fairlead_errors::chain;

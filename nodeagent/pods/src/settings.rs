@@ -97,7 +97,7 @@ impl Settings {
     }
 
     /// The directory of a pod's logs.
-    pub fn pod_log_directory(&self, pod: &Pod) -> PathBuf {
+    pub(crate) fn pod_log_directory(&self, pod: &Pod) -> PathBuf {
         // A file name has at most 255 bytes.
         let room = 253_usize.saturating_sub(pod.namespace().len() + pod.uid().len());
         let name = pod.name().get(..room).unwrap_or(pod.name());

@@ -5,15 +5,16 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use fairlead_cause::Cause;
 use fairlead_client::cache::InformerOptions;
-use fairlead_client::cause::Cause;
 use fairlead_client::clock::Clock;
 use fairlead_client::events::{Recorder, Severity};
 use fairlead_client::rest::Client;
 use fairlead_client::typed::{Api, Cached, Informer};
 use fairlead_cri::Runtime;
+use fairlead_csi::VolumeStats;
 use fairlead_typed::core_v1::{Node, Pod, PodStatus, Service};
-use fairlead_volume::{MountedVolumes, Plugins, SourceCache, VolumeStats};
+use fairlead_volume::{MountedVolumes, Plugins, SourceCache};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
 

@@ -36,7 +36,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 pub use embedded::Embedded;
-pub use fairlead_image::{ArchiveFile, ArchiveImage, Registries, busybox_files, write_archive};
+use fairlead_image::Registries;
 pub use probe::probe;
 pub use shim::shim_main;
 

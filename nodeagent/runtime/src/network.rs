@@ -9,8 +9,9 @@ use std::os::fd::AsRawFd as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use fairlead_cni::{Attachment, HostPort, HostPorts, Invocation, PluginList, Protocol, Ranges, Veth};
+use fairlead_cni::{Attachment, HostPort, HostPorts, Invocation, PluginList, Ranges, Veth};
 use fairlead_cri::{Error, v1};
+use fairlead_nft::Protocol;
 
 use crate::node::{Node, State};
 use crate::sandbox::{Sandbox, has_exited};

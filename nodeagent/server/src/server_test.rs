@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use fairlead_client::tls::{Identity, Trust, client_config};
 use fairlead_cri::{Labels, Runtime, label, v1};
 use fairlead_fake::FakeRuntime;
 use fairlead_harness::{Cluster, parse};
 use fairlead_streams::{Io, command, port_forward, upgrade};
 use fairlead_task::SpawnBoxed as _;
+use fairlead_tls::client::{Identity, Trust, client_config};
 use fairlead_typed::Kind as _;
 use fairlead_typed::authentication_v1::TokenReview;
 use fairlead_typed::authorization_v1::SubjectAccessReview;

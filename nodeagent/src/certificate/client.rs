@@ -131,7 +131,8 @@ impl Identity {
         rest::Config {
             identity: Some((current.clone(), current)),
             impersonation: rest::Impersonation::default(),
-            ..self.base.clone().with_login(Login::None)
+            login: Login::None,
+            ..self.base.clone()
         }
     }
 
@@ -275,7 +276,7 @@ impl Identity {
         if let Some(name) = &self.base.server_name {
             cluster["tls-server-name"] = name.as_str().into();
         }
-        if let Some(url) = self.base.proxy_url() {
+        if let rest::Proxy::Url(url) = self.base.proxy.clone() {
             cluster["proxy-url"] = url.into();
         }
         if self.base.unverified {

@@ -75,7 +75,7 @@ pub struct Config {
     pub(crate) cert_dir: PathBuf,
     pub(crate) local_volume_dir: Option<PathBuf>,
     pub(crate) runtime: RuntimeChoice,
-    pub(crate) registries: fairlead_runtime::Registries,
+    pub(crate) registries: fairlead_image::Registries,
     /// The grace periods at a shutdown, by the lowest priority that gets each. Empty if graceful shutdown is off.
     pub(crate) shutdown_periods: std::collections::BTreeMap<i64, Duration>,
     pub(crate) fake_state_dir: Option<PathBuf>,
@@ -91,7 +91,7 @@ pub struct Config {
     /// `None` if no logs are retained.
     pub(crate) logs: Option<fairlead_logs::Settings>,
     pub(crate) node: NodeSettings,
-    pub(crate) attachment: fairlead_net::Attachment,
+    pub(crate) attachment: fairlead_cni::Attachment,
     /// `None` without `--network`.
     pub(crate) network: Option<fairlead_net::Settings>,
     pub(crate) network_options: fairlead_net::Options,
@@ -265,8 +265,8 @@ fn runtime(values: &Values) -> Result<RuntimeChoice, String> {
     }
 }
 
-fn registries(values: &Values, runtime: &RuntimeChoice) -> Result<fairlead_runtime::Registries, String> {
-    let mut registries = fairlead_runtime::Registries::default();
+fn registries(values: &Values, runtime: &RuntimeChoice) -> Result<fairlead_image::Registries, String> {
+    let mut registries = fairlead_image::Registries::default();
     registries.file = values.path("private-registry");
     registries.mirrors_only = values.is_on("disable-default-registry-endpoint");
     let given = registries.file.as_ref().filter(|_| !values.is_default("private-registry"));

@@ -2,7 +2,8 @@
 
 use std::net::Ipv4Addr;
 
-use fairlead_net::{Attachment, Backend, DNS_ADDRESS, Options, Settings};
+use fairlead_cni::Attachment;
+use fairlead_net::{Backend, DNS_ADDRESS, Options, Settings};
 use ipnet::IpNet;
 
 use super::RuntimeChoice;

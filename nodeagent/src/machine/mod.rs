@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs as _, UdpSocket};
 use std::path::Path;
 
-pub(crate) use fairlead_net::addresses::lacks;
+pub(crate) use fairlead_nft::addresses::lacks;
 use fairlead_typed::core_v1::{NodeSwapStatus, NodeSystemInfo};
 
 /// The values that `protectKernelDefaults` demands.

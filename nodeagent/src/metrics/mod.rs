@@ -38,7 +38,7 @@ families! {
 pub(crate) static AGENT: LazyLock<Counters> =
     LazyLock::new(|| Counters::register(prometheus::default_registry()).expect("the names are unique"));
 
-/// In the order of [`fairlead_volume::VolumeStats`].
+/// In the order of [`fairlead_csi::VolumeStats`].
 const CLAIM_FAMILIES: [(&str, &str); 6] = [
     ("kubelet_volume_stats_capacity_bytes", "Size of the volume"),
     ("kubelet_volume_stats_available_bytes", "Free space of the volume"),

@@ -23,7 +23,6 @@ mod subpath;
 mod tokens;
 mod usage;
 
-pub use fairlead_csi::VolumeStats;
 pub use local::serve_local_volumes;
 pub use metrics::plugin_name;
 pub use mounted_volumes::MountedVolumes;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use fairlead_client::{etcd, rest};
+use fairlead_client::rest;
+use fairlead_etcd_client as etcd;
 use maud::{Output, ToHtml};
 
 use crate::ui::{self, Tone};

@@ -4,7 +4,7 @@
 
 use std::ffi::OsString;
 
-use fairlead_client::rest::{Config, Kubeconfig, Login, Source};
+use fairlead_client::rest::{Config, Kubeconfig, Login, Proxy, Source};
 
 use crate::flags::{is_unconfigured, options};
 use crate::{Error, Flags, Session};
@@ -66,11 +66,11 @@ impl Arguments {
             config.identity = Some(identity);
         }
         if let Some(token) = self.value(&["--token"]) {
-            *config = config.clone().with_login(Login::Token(token.to_owned()));
+            config.login = Login::Token(token.to_owned());
         }
         // kubectl sends no credentials without TLS.
         if config.server.starts_with("http://") {
-            *config = config.clone().with_login(Login::None);
+            config.login = Login::None;
         }
     }
 }
@@ -93,7 +93,7 @@ impl Flags {
         let mut config = match file.and_then(|file| file.config_with(context, cluster, arguments.user())) {
             // With a server, kubectl needs no kubeconfig.
             Err(error) if arguments.server().is_some() && is_unconfigured(&error) => {
-                Config::default().with_environment_proxy()
+                Config { proxy: Proxy::Environment, ..Config::default() }
             }
             config => config.or_else(|error| flags.in_cluster(error))?,
         };

@@ -71,7 +71,6 @@ impl Auditor {
     }
 
     /// The record of a request; `None` if the policy wants none.
-    #[doc(hidden)]
     pub fn open(
         self: &Arc<Self>,
         request: &Request<Body>,
@@ -86,7 +85,6 @@ impl Auditor {
     }
 
     /// Writes down a request that was refused before it was known who asks.
-    #[doc(hidden)]
     pub fn refused(self: &Arc<Self>, request: &Request<Body>, call: &Arc<Call>, info: &Info, status: &Status) {
         if let Some(record) = self.open(request, call, info, Arc::default()) {
             record.answered(Some(Arc::new(status.clone())), status.code);

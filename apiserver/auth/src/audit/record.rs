@@ -80,43 +80,36 @@ impl Record {
     }
 
     /// Whether the request's body is wanted.
-    #[doc(hidden)]
     pub fn wants_request(&self) -> bool {
         self.wish.level >= Level::Request
     }
 
     /// Whether the answer's body is wanted.
-    #[doc(hidden)]
     pub fn wants_response(&self) -> bool {
         self.wish.level >= Level::RequestResponse
     }
 
     /// The request's body.
-    #[doc(hidden)]
     pub fn requested(&self, body: &Bytes, content_type: &str) {
         self.later().request_object = objects::to_json(body, content_type, self.wish.omits_managed_fields);
     }
 
     /// The answer's body.
-    #[doc(hidden)]
     pub fn responded(&self, body: &[u8], content_type: &str) {
         self.later().response_object = objects::to_json(body, content_type, self.wish.omits_managed_fields);
     }
 
     /// How the answer begins.
-    #[doc(hidden)]
     pub fn answered(&self, status: Option<Arc<Status>>, code: u16) {
         self.later().status = Some((status, code));
     }
 
     /// As whom the user acts, and by which verb it may; an empty one is the old way.
-    #[doc(hidden)]
     pub fn impersonated(&self, user: Arc<User>, constraint: &str) {
         self.later().impersonated = Some((user, constraint.to_owned()));
     }
 
     /// Writes the last event: the request is over, and so it may never have been answered.
-    #[doc(hidden)]
     pub fn close(&self) {
         let mut later = self.later();
         if later.status.is_none() {
@@ -128,14 +121,12 @@ impl Record {
     }
 
     /// Writes the last event of a request that ran into a bug.
-    #[doc(hidden)]
     pub fn panicked(&self) {
         self.answered(Some(Arc::new(Status::internal("APIServer panic'd"))), 500);
         self.write(Stage::Panic);
     }
 
     /// Writes the event of a stage; `false` if the request must not go on for that.
-    #[doc(hidden)]
     pub fn write(&self, stage: Stage) -> bool {
         let mut later = self.later();
         if self.wish.omitted.contains(&stage) || later.is_over {

@@ -67,7 +67,6 @@ impl Authorities {
     }
 
     /// Trusts only these CAs from the next request on. After an error the previous CAs stay.
-    #[doc(hidden)]
     pub fn replace(&self, pem: &[u8]) -> Result<(), BadAuthorities> {
         let bundle = Bundle::read(pem)?;
         *self.bundle.write().unwrap_or_else(PoisonError::into_inner) = bundle;
@@ -79,7 +78,6 @@ impl Authorities {
     }
 
     /// The CAs that are trusted now.
-    #[doc(hidden)]
     pub fn pem(&self) -> String {
         self.current().pem.clone()
     }
@@ -166,8 +164,7 @@ impl Authenticator for Certificates {
 }
 
 #[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
-#[allow(clippy::unwrap_used, reason = "test support")]
+#[allow(clippy::unwrap_used, missing_docs, reason = "test support")]
 pub mod testing {
     //! An authority, and certificates that it signs.
 

@@ -145,7 +145,6 @@ impl PrivateKey {
     ///
     /// # Errors
     /// [`BadKey::Unusable`] when the key does not sign.
-    #[doc(hidden)]
     pub fn sign(&self, payload: &impl Serialize) -> Result<String, BadKey> {
         self.signer.sign_jwt(&serde_json::to_vec(payload).map_err(unusable)?).map_err(unusable)
     }
@@ -222,8 +221,7 @@ fn verify<P: DeserializeOwned>(
 }
 
 #[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
-#[allow(clippy::unwrap_used, reason = "test support")]
+#[allow(clippy::unwrap_used, missing_docs, reason = "test support")]
 pub mod testing {
     use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384};
 

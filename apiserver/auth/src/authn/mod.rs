@@ -20,7 +20,6 @@ mod changing;
 pub mod configuration;
 mod front_proxy;
 mod headers;
-#[doc(hidden)]
 pub mod jwt;
 mod node_certificate;
 pub mod oidc;
@@ -35,7 +34,6 @@ use async_trait::async_trait;
 use fairlead_api::user::User;
 
 pub use bearer::{Bearer, TokenChain};
-#[doc(hidden)]
 pub use cached::Cached;
 pub use chain::{Anonymous, Chain};
 pub use changing::Changing;

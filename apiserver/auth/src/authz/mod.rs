@@ -28,7 +28,6 @@ pub use changing::Changing;
 pub use conditions::Conditions;
 pub use fairlead_apiserver_base::attributes::{Attributes, ResourceTarget, Target};
 pub use rule::{Rule, missing};
-#[doc(hidden)]
 pub use rule::{compacted, quoted};
 pub use rules_review::RulesReview;
 pub use union::{AlwaysAllow, AlwaysDeny, Masters, Union};
@@ -67,7 +66,6 @@ impl Decision {
     ///
     /// # Errors
     /// What the client hears otherwise.
-    #[doc(hidden)]
     pub fn or_refusal_of(self, asked: &Attributes) -> Result<(), Status> {
         match self {
             Decision::Allow(_) => Ok(()),

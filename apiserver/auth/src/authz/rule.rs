@@ -63,7 +63,6 @@ impl Rule {
     }
 
     /// Out of a line as in `bootstrap/policy.txt`, which says how they read. Lists are sorted, as upstream's defaults are.
-    #[doc(hidden)]
     pub fn parse(line: &str) -> Rule {
         let list = |column: &str| {
             let mut words = Vec::new();

@@ -7,7 +7,6 @@
 #[cfg(any(test, feature = "testing"))]
 pub mod memory;
 #[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
 pub mod testing;
 
 use std::collections::BTreeMap;

@@ -34,7 +34,6 @@ use crate::registry::{Defined, Stores};
 use model::Resources;
 use webhook::Webhook;
 
-#[doc(hidden)]
 pub use appearing::appears;
 
 const DEFINITIONS: GroupResource = GroupResource::of("apiextensions.k8s.io", "customresourcedefinitions");

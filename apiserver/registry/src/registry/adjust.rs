@@ -44,7 +44,6 @@ impl Store {
     ///
     /// # Errors
     /// Those of `how`, and that the object is not there.
-    #[doc(hidden)]
     pub async fn adjust(
         &self,
         place: &Place,

@@ -38,7 +38,6 @@ impl Store {
     ///
     /// # Errors
     /// The status that the client gets.
-    #[doc(hidden)]
     pub async fn delete_adjusted(
         &self,
         place: &Place,

@@ -43,7 +43,6 @@ impl Options {
     ///
     /// # Errors
     /// The conflict, which names the kind and not the resource.
-    #[doc(hidden)]
     pub fn check(&self, place: &Place, object: &Object) -> Result<(), Status> {
         let kind =
             fairlead_api::gvk::GroupResource { group: place.kind.group.clone(), resource: place.kind.kind.clone() };

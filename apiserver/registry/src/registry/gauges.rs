@@ -55,6 +55,7 @@ pub struct Gauges {
 }
 
 impl Gauges {
+    /// The gauges of these stores.
     pub fn new(stores: Arc<Stores>) -> Gauges {
         let of_caches = GAUGES.iter().map(|(name, help, _)| family((name, help), &LABELS));
         Gauges { stores, families: of_caches.chain([family(VIEWS, &[])]).collect() }

@@ -14,16 +14,12 @@
 mod adjust;
 mod catalog;
 mod codec;
-#[doc(hidden)]
 pub mod conversions;
 mod create;
 mod delete;
 pub mod deletion;
-#[doc(hidden)]
 pub mod errors;
-#[doc(hidden)]
 pub mod fence;
-#[doc(hidden)]
 pub mod gauges;
 pub mod metadata;
 pub mod model;
@@ -190,7 +186,6 @@ impl Stores {
     }
 
     /// The store below all resources.
-    #[doc(hidden)]
     pub fn backend(&self) -> Arc<dyn Backend> {
         Arc::clone(&self.backend)
     }
@@ -206,19 +201,16 @@ impl Stores {
     }
 
     /// Reports all later writes to the change journal. Only the first call has an effect.
-    #[doc(hidden)]
     pub fn record_with(&self, recorder: Arc<dyn Recorder>) {
         let _ = self.recorder.set(recorder);
     }
 
     /// Opens these resources without a watch cache. Only the first call has an effect.
-    #[doc(hidden)]
     pub fn bypass_cache(&self, resources: Uncached) {
         let _ = self.uncached.set(resources);
     }
 
     /// Records metrics of the stores that are opened from now on. Only the first call has an effect.
-    #[doc(hidden)]
     pub fn measure_with(&self, families: metrics::Reads) {
         let _ = self.reads.set(families);
     }
@@ -281,7 +273,6 @@ impl Stores {
     }
 
     /// The nature of what is defined at run time; `None` for built-in kinds.
-    #[doc(hidden)]
     pub fn custom(&self, resource: &GroupResource) -> Option<Arc<dyn Model>> {
         self.catalog().defined(resource).map(|defined| Arc::clone(&defined.model))
     }
@@ -295,7 +286,6 @@ impl Stores {
     }
 
     /// All that are open, with what their caches hold, if they have any.
-    #[doc(hidden)]
     pub fn all(&self) -> Vec<(GroupResource, Arc<Store>, Option<cacher::Stats>)> {
         let open = self.catalog().open.clone();
         // What lies where another resource lies is that one's.
@@ -336,7 +326,6 @@ impl Stores {
     ///
     /// # Panics
     /// Outside a Tokio runtime.
-    #[doc(hidden)]
     pub fn resolve(&self, version: &GroupVersion, resource: &str) -> Option<(Arc<Definition>, Option<Arc<Store>>)> {
         let find = || self.resources.tables().resource(version, resource).cloned();
         let definition = find()?;

@@ -50,14 +50,12 @@ impl Stores {
     }
 
     /// All objects as the store has them now.
-    #[doc(hidden)]
     pub async fn list_live(&self, resource: &GroupResource, namespace: &str) -> Result<Vec<Arc<Object>>, Status> {
         self.read_all(resource, namespace, At::MostRecent).await
     }
 
     /// What is kept decoded of a resource's objects, and what their bytes say.
     #[cfg(feature = "testing")]
-    #[doc(hidden)]
     pub async fn kept(&self, resource: &GroupResource) -> Vec<(Arc<Object>, Arc<Object>)> {
         let (store, place) = self.find(resource, "", "").expect("there is such a resource");
         let list = store.list(&place, Listing::all(At::MostRecent)).await.expect("it can be listed");
@@ -94,7 +92,6 @@ impl Stores {
 
 impl Store {
     /// An output that must be an object.
-    #[doc(hidden)]
     pub fn object(&self, output: Output) -> Result<Arc<Object>, Status> {
         match output {
             Output::Stored(object) => self.decoded(&object),
@@ -111,7 +108,6 @@ impl Store {
     }
 
     /// An object of any version as it is stored, with its defaults.
-    #[doc(hidden)]
     pub fn adopt(&self, object: Object) -> Result<Object, Status> {
         let version: GroupVersion = self.kind().group_version();
         let mut object = match object.kind.group_version() == version {

@@ -84,7 +84,6 @@ impl Store {
     }
 
     /// Whether they were defined at run time.
-    #[doc(hidden)]
     pub fn is_custom(&self) -> bool {
         self.0.codec.ty().is_none()
     }
@@ -128,7 +127,6 @@ impl Store {
     }
 
     /// All that a list or a watch is about: a namespace, if the place has one, and one object if the selector can mean no other.
-    #[doc(hidden)]
     pub fn scope(&self, place: &Place) -> Result<Scope, Status> {
         let namespace = (self.0.is_namespaced && !place.namespace.is_empty()).then_some(place.namespace.as_str());
         let is_one = !place.name.is_empty() && self.0.is_namespaced == namespace.is_some();
@@ -176,7 +174,6 @@ impl Store {
     }
 
     /// Whether its cache has been unable to follow the store for so long that clients should read elsewhere.
-    #[doc(hidden)]
     pub fn is_stalled(&self) -> bool {
         self.0.storage.is_stalled()
     }
@@ -185,7 +182,6 @@ impl Store {
     ///
     /// # Errors
     /// That it cannot be asked.
-    #[doc(hidden)]
     pub async fn count(&self) -> Result<usize, storage::Error> {
         self.0.storage.count(&self.0.collection.everything()).await
     }
@@ -194,7 +190,6 @@ impl Store {
     ///
     /// # Errors
     /// Those of storage, as clients see them.
-    #[doc(hidden)]
     pub async fn watch(&self, place: &Place, options: WatchOptions) -> Result<Box<dyn Watch>, Status> {
         let about = About { name: "", ..self.about(place, "watch") };
         let watch = self.0.storage.watch(options).await.map_err(|error| about.explain(error))?;
@@ -208,7 +203,6 @@ impl Store {
     ///
     /// # Errors
     /// That the store cannot be asked.
-    #[doc(hidden)]
     pub async fn revision(&self, place: &Place) -> Result<storage::Revision, Status> {
         self.0.storage.revision().await.map_err(|error| self.about(place, "watch").explain(error))
     }
@@ -229,7 +223,6 @@ impl Store {
     ///
     /// # Errors
     /// That it cannot be decoded.
-    #[doc(hidden)]
     pub fn decoded_once(&self, object: &storage::Object) -> Result<Arc<Object>, Status> {
         match self.0.views.find(object, Form::Decoded, &self.0.kind.group_version()) {
             Some(View::Object(decoded)) => Ok(decoded),
@@ -250,7 +243,6 @@ impl Store {
     ///
     /// # Errors
     /// Those of the webhook, too.
-    #[doc(hidden)]
     pub async fn current(&self, object: &Arc<storage::Object>) -> Result<Arc<Object>, Status> {
         let decoded = self.decoded(object)?;
         if decoded.kind == self.0.kind {
@@ -261,7 +253,6 @@ impl Store {
     }
 
     /// Whether an object lies in the cache as this kind, so that its JSON can be sent as it is.
-    #[doc(hidden)]
     pub fn holds(&self, object: &storage::Object, kind: &GroupVersionKind) -> bool {
         match self.0.model.converter() {
             None => *kind == self.0.kind,
@@ -320,7 +311,6 @@ impl Store {
     }
 
     /// An object that is stored nowhere, as storage would hold it.
-    #[doc(hidden)]
     pub fn hold(&self, object: Object) -> Arc<storage::Object> {
         let key = Key::new("");
         let revision = storage::Revision::new(object.resource_version().parse().unwrap_or_default());
@@ -331,7 +321,6 @@ impl Store {
     }
 
     /// What readers make of an object, made once.
-    #[doc(hidden)]
     pub fn view<E>(
         &self,
         object: &Arc<storage::Object>,

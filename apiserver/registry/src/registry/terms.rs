@@ -219,7 +219,7 @@ impl Terms {
     ///
     /// # Errors
     /// The first refusal.
-    pub async fn judge_end(&self, place: &Place, old: &Arc<Object>) -> Result<(), Status> {
+    pub(crate) async fn judge_end(&self, place: &Place, old: &Arc<Object>) -> Result<(), Status> {
         if self.gate.plugins.is_empty() {
             return Ok(());
         }

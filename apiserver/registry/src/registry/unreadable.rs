@@ -25,7 +25,6 @@ impl Store {
     ///
     /// # Errors
     /// 403 without the verb, 404, 409 if the object is readable, and 503 while a KMS provider is unhealthy.
-    #[doc(hidden)]
     #[fairlead_task::compiled_once]
     pub async fn delete_unreadable(&self, place: &Place, terms: &Terms) -> Result<Status, Status> {
         terms.call.annotate(AUDIT_ANNOTATION, "");

@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use fairlead_client::etcd::kv;
+use fairlead_etcd_client::kv;
 use serde_json::{Value, json};
 
 use super::harness::{Apiserver, Checks, SETTLE};

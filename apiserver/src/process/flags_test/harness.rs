@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use fairlead_client::etcd::{self, kv, mvccpb};
+use fairlead_etcd_client::{self as etcd, kv, mvccpb};
 use http::{HeaderMap, Request};
 use rustls::crypto::CryptoProvider;
 use rustls::{ClientConfig, SupportedProtocolVersion};
@@ -20,7 +20,7 @@ use tokio_rustls::client::TlsStream;
 use tokio_util::sync::CancellationToken;
 
 use super::etcd::Etcd;
-use crate::config::{Command, Settings};
+use crate::config::{self, Config};
 use crate::process::Process;
 use crate::remote::Remote;
 use crate::remote::mock::{Ca, Leaf, Mock, eventually};
@@ -121,10 +121,10 @@ impl Checks {
         let line: Vec<&str> = basic.chain(own.iter().copied()).collect();
         self.given.lock().unwrap().extend(line.iter().map(|each| flag_name(each).to_owned()));
         let directory = format!("{}/", self.directory.path().display());
-        let request = Settings::parse(line.iter().map(|each| each.replace("$/", &directory).into())).unwrap();
-        let Command::Serve(settings) = request else { panic!("{flags} starts no server") };
-        assert_eq!(settings.config.without_effect, [""; 0]);
-        let process = Process::with_settings(*settings).unwrap();
+        let request = Config::parse(line.iter().map(|each| each.replace("$/", &directory).into())).unwrap();
+        let config::Request::Serve(config) = request else { panic!("{flags} starts no server") };
+        assert_eq!(config.without_effect, [""; 0]);
+        let process = Process::build(*config).unwrap();
         let (address, shutdown, mut task) = (process.address(), CancellationToken::new(), JoinSet::new());
         task.spawn(process.run(shutdown.clone()));
         let client = Remote::new(Some(self.ca.pem().as_bytes()), None).unwrap();

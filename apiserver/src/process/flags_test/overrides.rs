@@ -1,9 +1,9 @@
 //! When `--etcd-servers-overrides` refuses the start.
 
-use fairlead_client::etcd::kv;
+use fairlead_etcd_client::kv;
 
 use super::harness::Checks;
-use crate::config::{Command, Settings};
+use crate::config::{Config, Request};
 use crate::process::check_overrides;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -20,8 +20,8 @@ async fn overrides_refuse_the_start_only_if_a_resource_is_only_in_the_other_stor
             format!("--etcd-servers-overrides={}", overrides.replace("bare:http://", "")),
             "--etcd-prefix=/p".to_owned(),
         ];
-        let Command::Serve(settings) = Settings::parse(flags.map(Into::into)).unwrap() else { panic!("{overrides}") };
-        check_overrides(&settings).await.map_err(|error| error.to_string())
+        let Request::Serve(config) = Config::parse(flags.map(Into::into)).unwrap() else { panic!("{overrides}") };
+        check_overrides(&config).await.map_err(|error| error.to_string())
     };
     for (overrides, prefix) in [
         ("coordination.k8s.io/leases#OTHER", "/p/leases/"),

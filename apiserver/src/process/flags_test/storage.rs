@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use fairlead_client::etcd::authpb::permission::Type::Readwrite;
-use fairlead_client::etcd::{Client, Options, Tls, TlsOptions, kv};
+use fairlead_etcd_client::authpb::permission::Type::Readwrite;
+use fairlead_etcd_client::{Client, Options, Tls, TlsOptions, kv};
 use tokio::net::TcpListener;
 
 use super::etcd::Etcd;
@@ -83,7 +83,7 @@ pub(super) async fn etcd_login_flags(checks: &Checks) {
     let _etcd = Etcd::start_with(&flags.iter().map(String::as_str).collect::<Vec<_>>());
 
     let root = checks.ca.issue("root", &[]);
-    let identity = fairlead_client::etcd::Identity {
+    let identity = fairlead_etcd_client::Identity {
         certificate: root.certificate.pem().into(),
         key: root.key.serialize_pem().into(),
     };
@@ -167,7 +167,7 @@ pub(super) async fn storage_flags(checks: &Checks) {
     drop(server);
 
     let _server = checks.spawn("--etcd-prefix=/custom --etcd-compaction-interval=200ms");
-    let oldest = fairlead_client::etcd::pb::RangeRequest { revision: 1, ..fairlead_client::etcd::kv::key("x") };
+    let oldest = fairlead_etcd_client::pb::RangeRequest { revision: 1, ..fairlead_etcd_client::kv::key("x") };
     let is_compacted = eventually(async || {
         checks.store.range(oldest.clone()).await.is_err_and(|error| error.to_string().contains("compacted"))
     });

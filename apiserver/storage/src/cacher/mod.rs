@@ -131,7 +131,6 @@ impl Cacher {
     }
 
     /// Like [`Cacher::new`], on top of uncached storage.
-    #[doc(hidden)]
     pub fn over(direct: Direct, collection: Collection, config: Config) -> (Self, Feed) {
         let shared = Arc::new(Shared::new(direct, collection, config));
         (Cacher { shared: Arc::clone(&shared) }, Feed::new(shared))

@@ -8,10 +8,10 @@
 
 use std::time::Duration;
 
-use fairlead_client::etcd::pb::compare::{CompareTarget, TargetUnion};
-use fairlead_client::etcd::pb::request_op::Request;
-use fairlead_client::etcd::pb::response_op::Response;
-use fairlead_client::etcd::{self, Client, kv, pb};
+use fairlead_etcd_client::pb::compare::{CompareTarget, TargetUnion};
+use fairlead_etcd_client::pb::request_op::Request;
+use fairlead_etcd_client::pb::response_op::Response;
+use fairlead_etcd_client::{self as etcd, Client, kv, pb};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -114,7 +114,7 @@ impl Seen {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use fairlead_client::etcd::mvccpb;
+    use fairlead_etcd_client::mvccpb;
 
     fn won(revision: i64) -> pb::TxnResponse {
         let header = Some(pb::ResponseHeader { revision, ..Default::default() });

@@ -39,14 +39,12 @@ impl Direct {
     }
 
     /// Like [`Direct::new`], with one bound on memory for its watchers and all others that use `backlogs`.
-    #[doc(hidden)]
     pub fn sharing(backend: Arc<dyn Backend>, codec: Arc<dyn Codec>, backlogs: Arc<Backlogs>) -> Self {
         let shared_watch = SharedWatch::new(Arc::clone(&backend), None);
         Direct { restores: backend.restores(), backend, codec, backlogs, page_size: Arc::default(), shared_watch }
     }
 
     /// Has all watchers share one watch of this collection, which must contain their scopes.
-    #[doc(hidden)]
     #[must_use]
     pub fn of_collection(self, collection: &Collection) -> Self {
         Direct { shared_watch: SharedWatch::new(Arc::clone(&self.backend), Some(collection.everything())), ..self }

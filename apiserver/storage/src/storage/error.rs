@@ -146,7 +146,6 @@ impl Error {
     }
 
     /// The store could not be asked.
-    #[doc(hidden)]
     pub fn unavailable(source: impl Into<BoxError>) -> Self {
         Error::Unavailable { source: Arc::new(source.into()) }
     }

@@ -18,11 +18,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use fairlead_client::etcd::mvccpb::event::EventType;
-use fairlead_client::etcd::pb::compare::{CompareResult, CompareTarget, TargetUnion};
-use fairlead_client::etcd::pb::request_op::Request;
-use fairlead_client::etcd::pb::response_op::Response;
-use fairlead_client::etcd::{self, Client, mvccpb, pb};
+use fairlead_etcd_client::mvccpb::event::EventType;
+use fairlead_etcd_client::pb::compare::{CompareResult, CompareTarget, TargetUnion};
+use fairlead_etcd_client::pb::request_op::Request;
+use fairlead_etcd_client::pb::response_op::Response;
+use fairlead_etcd_client::{self as etcd, Client, mvccpb, pb};
 use fairlead_stall::Stall;
 use tokio::time::Instant;
 
@@ -56,7 +56,6 @@ const SUMMARY_PAGE_KEYS: i64 = 1_000;
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// The options for a client that gives up nothing on a store that is only slow.
-#[doc(hidden)]
 #[must_use]
 pub fn client_options() -> etcd::Options {
     let (timeout, defaults) = (RESPONSE_TIME_MAX, etcd::Options::default());
@@ -99,7 +98,6 @@ impl Etcd {
     }
 
     /// Reads no key outside `prefix`, so that the store's user needs no permission for any.
-    #[doc(hidden)]
     pub fn within(self, prefix: &str) -> Self {
         Etcd { absent: Key::new(format!("{prefix}/\0")), ..self }
     }

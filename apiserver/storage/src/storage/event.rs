@@ -80,7 +80,7 @@ impl Change {
     ///
     /// # Errors
     /// [`Error::Undecodable`]: the watch has to end before its revision moves past this change.
-    pub fn seen_through(&self, predicate: &dyn Predicate, codec: &dyn Codec) -> Result<Option<Event>, Error> {
+    pub(crate) fn seen_through(&self, predicate: &dyn Predicate, codec: &dyn Codec) -> Result<Option<Event>, Error> {
         let selected = |object: &Arc<Object>| predicate.matches(&object.attributes);
         let was = matches!(&self.previous, Some(Ok(object)) if selected(object));
         match &self.current {

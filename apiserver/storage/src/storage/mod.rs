@@ -51,24 +51,19 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 pub use backend::{Backend, Swapped, Unchanged, Write};
-#[doc(hidden)]
 pub use backlog::Backlogs;
 pub use continue_token::ContinueToken;
-#[doc(hidden)]
 pub use counted::Counted;
 pub use direct::Direct;
 pub use error::{BoxError, Error, Undecodable};
-#[doc(hidden)]
 pub use event::written;
 pub use event::{Change, Decoded, Event};
 pub(crate) use event::{current, decode};
 pub use foretold::{Foretold, Known, Telling};
 pub use key::{Collection, Key, Scope};
-#[doc(hidden)]
 pub use meter::Meter;
 pub use object::{Attributes, Codec, Everything, Memo, Object, Predicate, Record, Seal, SealId};
 pub use options::{At, ListOptions, Match, Meaningless, WatchFrom, WatchOptions};
-#[doc(hidden)]
 pub use outage::OUTAGE_PATIENCE;
 pub use restore::Restores;
 pub use revision::Revision;
@@ -165,7 +160,6 @@ pub trait Storage: fmt::Debug + Send + Sync {
     }
 
     /// The object as it was last written through this storage, if reads that accept any state do not have that yet.
-    #[doc(hidden)]
     fn last_written(&self, key: &Key) -> Option<Arc<Object>> {
         let _ = key;
         None
@@ -207,13 +201,11 @@ pub trait Watch: Send {
     async fn next(&mut self) -> Result<Event, Error>;
 
     /// Like [`Watch::next`], with the state that the event replaces, where the watch knows it.
-    #[doc(hidden)]
     async fn next_with_previous(&mut self) -> Result<(Event, Option<Arc<Object>>), Error> {
         Ok((self.next().await?, None))
     }
 
     /// Whether the last event was part of the initial state. That is ordered by key, so a client cannot resume within it.
-    #[doc(hidden)]
     fn is_in_initial_state(&self) -> bool {
         false
     }

@@ -74,7 +74,6 @@ pub trait Codec: fmt::Debug + Send + Sync {
     }
 
     /// Where the resource's metrics are recorded, if anywhere.
-    #[doc(hidden)]
     fn meter(&self) -> Option<&Meter> {
         None
     }

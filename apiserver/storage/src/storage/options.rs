@@ -49,16 +49,6 @@ pub enum Meaningless {
 }
 
 impl At {
-    /// For a get: `None` is an absent resourceVersion, and zero is "any".
-    #[must_use]
-    pub fn for_get(version: Option<Revision>) -> At {
-        match version {
-            None => At::MostRecent,
-            Some(Revision::ZERO) => At::Any,
-            Some(revision) => At::NotOlderThan(revision),
-        }
-    }
-
     /// For a list, whose token brings its own revision.
     ///
     /// # Errors
@@ -153,13 +143,6 @@ impl WatchOptions {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_get_follows_the_matrix() {
-        assert_eq!(At::for_get(None), At::MostRecent);
-        assert_eq!(At::for_get(Some(Revision::ZERO)), At::Any);
-        assert_eq!(At::for_get(Some(Revision::new(7))), At::NotOlderThan(Revision::new(7)));
-    }
 
     #[test]
     fn a_list_follows_the_matrix() {

@@ -10,7 +10,6 @@ use super::{Backend, Error, Scope};
 /// A probe that takes longer begins an outage.
 pub(crate) const SLOW: Duration = Duration::from_secs(1);
 /// How long an outage lasts before all watches end. One of 10 s, with the time to recover from it, takes less.
-#[doc(hidden)]
 pub const OUTAGE_PATIENCE: Duration = Duration::from_secs(12);
 
 /// Returns when the store has not responded at all for [`OUTAGE_PATIENCE`], counted from when a response was [`SLOW`].

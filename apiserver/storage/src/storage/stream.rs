@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use fairlead_client::etcd::WatchMonitor;
+use fairlead_etcd_client::WatchMonitor;
 use fairlead_stall::Stall;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;

@@ -200,7 +200,7 @@ fn prepare_process(directory: &Path, nodes: usize) -> anyhow::Result<()> {
     telemetry::start(&logging(0, false).with_outputs(vec![LogOutput::File(directory.join("dev.log"))]))?;
     // The log may be gone with the process, so a panic goes to standard error too.
     let print = std::panic::take_hook();
-    telemetry::abort_on_panic(fairlead_apiserver::filters::is_recovering);
+    telemetry::abort_on_panic(fairlead_apiserver_base::recover::is_recovering);
     let abort = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         print(panic);

@@ -11,7 +11,7 @@ use fairlead_api::json::{self, Unknown};
 use fairlead_api::object::{Map, Value};
 use fairlead_api::{base64, yaml};
 
-use super::{Config, ConfigError, Extras, Impersonation, Login, Origin, Plugin, Source, Tokens};
+use super::{Config, ConfigError, Impersonation, Login, Origin, Plugin, SharedLogin, Source, Tokens};
 use crate::rest::login::{Credentials, Exec, Interactive, Oidc};
 use crate::rest::proxy::{self, Proxy};
 
@@ -169,7 +169,7 @@ impl Kubeconfig {
             Some(url) => Proxy::Url(url.to_owned()),
             None => self.default_proxy(),
         };
-        Ok(Config { login: Extras::around(config.login, proxy), ..config })
+        Ok(Config { proxy, ..config })
     }
 
     fn default_proxy(&self) -> Proxy {
@@ -190,7 +190,8 @@ impl Kubeconfig {
             if provider.text("name") != Some("oidc") {
                 return Err(ConfigError::Unsupported { field: "auth-provider other than oidc" });
             }
-            Extras::login(Credentials::oidc(Oidc { origin: Origin::new(cluster, user), proxy: self.default_proxy() }))
+            let oidc = Oidc { origin: Origin::new(cluster, user), proxy: self.default_proxy() };
+            Login::Shared(SharedLogin::new(Credentials::oidc(oidc)))
         } else if let Some(exec) = user.fields.map("exec").filter(|_| config.identity.is_none() || !self.is_interactive)
         {
             let plugin = plugin(exec, user.folder())?;
@@ -198,7 +199,9 @@ impl Kubeconfig {
             let info = has_info.then(|| (cluster_info(cluster), config.ca.clone()));
             match (self.is_interactive.then(|| interactive_mode(exec)).transpose()?, info) {
                 (None, None) => Login::Exec(plugin),
-                (interactive, cluster) => Extras::login(Credentials::exec(Exec { plugin, interactive, cluster })),
+                (interactive, cluster) => {
+                    Login::Shared(SharedLogin::new(Credentials::exec(Exec { plugin, interactive, cluster })))
+                }
             }
         } else {
             Login::None
@@ -384,7 +387,7 @@ users:
         let local = FILE.replace("a2V5", "a2V5, token: t").replace("https://10.0.0.1", "http://127.0.0.1");
         let proxied = local.replace("certificate-authority: pki/ca.crt", "proxy-url: 'http://p'");
         for all in [parsed(&[("a", &local)]).interactive(), parsed(&[("a", &proxied)])] {
-            let credentials = Extras::of(&all.config(None).unwrap().login).credentials;
+            let credentials = SharedLogin::of(&all.config(None).unwrap().login).credentials;
             assert_eq!(credentials.authorization().await.unwrap(), None);
         }
     }
@@ -426,13 +429,12 @@ users:
     }
 
     #[test]
-    fn a_component_uses_only_the_proxy_of_its_kubeconfig_and_keeps_it_with_another_login() {
-        let proxy = |all: Kubeconfig| Extras::of(&all.config(None).unwrap().login).proxy;
+    fn a_component_uses_only_the_proxy_of_its_kubeconfig() {
+        let proxy = |all: Kubeconfig| all.config(None).unwrap().proxy;
         assert!(proxy(parsed(&[("a", FILE)])) == Proxy::Direct);
         assert!(proxy(parsed(&[("a", FILE)]).interactive()) == Proxy::Environment);
         let proxied = FILE.replace("certificate-authority: pki/ca.crt", "proxy-url: 'http://p'");
-        let config = parsed(&[("a", &proxied)]).config(None).unwrap();
-        assert_eq!(config.with_login(Login::Token("t".to_owned())).proxy_url(), Some("http://p"));
+        assert_eq!(proxy(parsed(&[("a", &proxied)])), Proxy::Url("http://p".to_owned()));
     }
 
     #[tokio::test]
@@ -441,7 +443,7 @@ users:
         let with = |token: &str| FILE.replace("a2V5", &format!("a2V5, token: {token}"));
         std::fs::write(&file, with("one")).unwrap();
         let config = Kubeconfig::read([file.path().to_owned()]).unwrap().interactive().config(None).unwrap();
-        let credentials = Extras::of(&config.login).credentials;
+        let credentials = SharedLogin::of(&config.login).credentials;
         for (text, expected) in [
             (with("one"), "Bearer one"),
             (with("two").replace("current-context: admin", "current-context: robot"), "Bearer two"),

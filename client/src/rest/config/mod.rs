@@ -3,22 +3,23 @@
 //! Promises: files that a [`Source`] names are read when a connection or a request needs them, so that renewed certificates
 //! and tokens count without a restart. Does not: connect.
 
-mod extras;
 mod in_cluster;
 mod kubeconfig;
 mod origin;
+mod shared_login;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-pub(super) use extras::Extras;
 pub(super) use kubeconfig::Entry;
 pub use kubeconfig::{Context, Kubeconfig};
 pub(super) use origin::Origin;
+pub use shared_login::SharedLogin;
 
 use super::error::BoxError;
+use super::proxy::Proxy;
 
 /// Bytes that are here, or in a file that may change.
 #[derive(Clone, PartialEq, Eq)]
@@ -74,6 +75,8 @@ pub enum Login {
     Exec(Plugin),
     /// By bearer tokens that somebody else provides.
     Tokens(Tokens),
+    /// By credentials that all clients of the configuration share.
+    Shared(SharedLogin),
 }
 
 /// Provides bearer tokens.
@@ -84,11 +87,6 @@ pub trait TokenSource: Send + Sync {
     /// # Errors
     /// When there is none to be had now.
     async fn token(&self) -> Result<(String, Duration), BoxError>;
-
-    #[doc(hidden)]
-    fn extras(&self) -> Option<&Extras> {
-        None
-    }
 }
 
 /// Who provides tokens; equal to its clones only.
@@ -112,6 +110,7 @@ impl std::fmt::Debug for Login {
             Login::Basic { .. } => "Basic",
             Login::Exec(_) => "Exec",
             Login::Tokens(_) => "Tokens",
+            Login::Shared(_) => "Shared",
         })
     }
 }
@@ -157,8 +156,10 @@ pub struct Config {
     pub unverified: bool,
     /// Our certificate and its key.
     pub identity: Option<(Source, Source)>,
-    /// What requests say. It also carries a kubeconfig's proxy, so replace it by [`Config::with_login`].
+    /// What requests say.
     pub login: Login,
+    /// How the server is reached.
+    pub proxy: Proxy,
     /// As whom.
     pub impersonation: Impersonation,
     /// The namespace that is meant when none is said; empty for none.
@@ -231,7 +232,10 @@ impl Config {
         if let Some(master) = master {
             master.clone_into(&mut config.server);
         }
-        Ok(if config.may_get_login(config.proxy_url().is_none()) { config } else { config.with_login(Login::None) })
+        if !config.may_get_login(config.proxy == Proxy::Direct) {
+            config.login = Login::None;
+        }
+        Ok(config)
     }
 
     /// Whether the server has TLS, or else has a loopback address and that suffices.

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fairlead_api::time::{Instant, Precision};
+use fairlead_tls::client::Identity;
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt as _;
 
 use super::{Fresh, bearer, instant_at};
 use crate::rest::config::{Plugin, Source};
 use crate::rest::error::BoxError;
-use crate::tls::Identity;
 
 const UNATTENDED_TIME_MAX: Duration = Duration::from_secs(60);
 /// As long as a device code usually lasts. Without a limit, an abandoned login would block all later ones.

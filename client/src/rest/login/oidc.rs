@@ -9,7 +9,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::{Fresh, bearer, instant_at};
-use crate::rest::config::{Config, Entry, Extras, Login, Origin};
+use crate::rest::config::{Config, Entry, Login, Origin};
 use crate::rest::error::BoxError;
 use crate::rest::proxy::Proxy;
 use crate::rest::{Client, Options};
@@ -85,7 +85,8 @@ impl Oidc {
         let (scheme, authority) = url.scheme().zip(url.authority()).ok_or_else(|| format!("{url} is not a URL"))?;
         let config = Config {
             ca: settings.source("idp-certificate-authority", "idp-certificate-authority-data")?,
-            login: Extras::around(login, self.proxy.clone()),
+            login,
+            proxy: self.proxy.clone(),
             ..Config::of_server(format!("{scheme}://{authority}"))
         };
         let client = Client::new(config, Options::default())?;

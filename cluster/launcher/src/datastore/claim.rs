@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use fairlead_client::etcd::pb::compare::{CompareTarget, TargetUnion};
-use fairlead_client::etcd::pb::request_op::Request;
-use fairlead_client::etcd::{self, Client, kv, pb};
 use fairlead_errors::chain;
+use fairlead_etcd_client::pb::compare::{CompareTarget, TargetUnion};
+use fairlead_etcd_client::pb::request_op::Request;
+use fairlead_etcd_client::{self as etcd, Client, kv, pb};
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 

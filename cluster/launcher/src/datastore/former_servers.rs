@@ -7,7 +7,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use fairlead_client::etcd::{self, Client, kv};
+use fairlead_etcd_client::{self as etcd, Client, kv};
 use fairlead_pki::files;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use fairlead_assembly::ApiserverFlags;
-use fairlead_client::etcd::{self, Client, Identity, Tls};
-use fairlead_client::tls::Trust;
 use fairlead_errors::chain;
+use fairlead_etcd_client::{self as etcd, Client, Identity, Tls};
+use fairlead_tls::client::Trust;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{During as _, Error, Result};

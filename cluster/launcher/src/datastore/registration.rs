@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use fairlead_client::etcd::pb::request_op::Request;
-use fairlead_client::etcd::{Client, kv, mvccpb};
+use fairlead_etcd_client::pb::request_op::Request;
+use fairlead_etcd_client::{Client, kv, mvccpb};
 use serde::{Deserialize, Serialize};
 
 use super::claim::if_unchanged;
@@ -95,7 +95,7 @@ pub(crate) async fn remove(client: &Client, name: &str) -> Result<()> {
     commit(client, if_unchanged(&key, entry.mod_revision, requests)).await
 }
 
-async fn commit(client: &Client, request: fairlead_client::etcd::pb::TxnRequest) -> Result<()> {
+async fn commit(client: &Client, request: fairlead_etcd_client::pb::TxnRequest) -> Result<()> {
     let response = client.txn(request).await.during("change the list of servers")?;
     if response.succeeded { Ok(()) } else { Err(Error::transient("the list of servers has just changed")) }
 }

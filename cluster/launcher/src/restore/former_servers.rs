@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use fairlead_assembly::Component;
-use fairlead_client::etcd::{kv, pb};
+use fairlead_etcd_client::{kv, pb};
 
 use crate::error::{During as _, Result, retry};
 use crate::membership;

@@ -5,9 +5,9 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use fairlead_assembly::Component;
-use fairlead_client::etcd::pb;
 use fairlead_client::rest::Client;
 use fairlead_client::typed::Api;
+use fairlead_etcd_client::pb;
 use fairlead_typed::core_v1::ConfigMap;
 use tokio::time::sleep;
 

@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use fairlead_client::etcd::pb::request_op::Request;
-use fairlead_client::etcd::{Client, kv, mvccpb, pb};
+use fairlead_etcd_client::pb::request_op::Request;
+use fairlead_etcd_client::{Client, kv, mvccpb, pb};
 use serde::{Deserialize, Serialize};
 
 use super::handover::{Handover, HandoverKey};

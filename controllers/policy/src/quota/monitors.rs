@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fairlead_api::object::Object;
+use fairlead_cause::Trigger;
 use fairlead_client::cache::{Delta, Informer, InformerOptions, Key};
-use fairlead_client::cause::Trigger;
 use fairlead_client::controller::Context;
 use fairlead_client::rest::discovery::Discovery;
 use fairlead_client::rest::{self, Resource};

@@ -90,7 +90,7 @@ impl NodeInfo {
     }
 
     /// Removes a pod from a clone.
-    pub fn try_without(&mut self, pod: &Arc<PodInfo>) {
+    pub(crate) fn try_without(&mut self, pod: &Arc<PodInfo>) {
         if self.remove(pod) {
             self.note_difference(pod, -1);
         }

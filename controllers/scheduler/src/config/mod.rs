@@ -86,7 +86,7 @@ impl Config {
     ///
     /// # Errors
     /// When a field is unknown, invalid or not supported.
-    pub fn from_yaml(text: &[u8]) -> Result<Config, String> {
+    pub(crate) fn from_yaml(text: &[u8]) -> Result<Config, String> {
         File::parse(text)?.into_config()
     }
 

@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 
-pub use fairlead_nft::Protocol;
+use fairlead_nft::Protocol;
 pub use ipam::Ranges;
 pub use plugins::{Invocation, PluginList};
 pub use repair::remove_other_ranges;

@@ -52,7 +52,7 @@ impl Access {
         let config = loaded.during(format_args!("read {}", self.kubeconfig.display()))?;
         let Some(file) = self.certificate.clone().map(Source::File) else { return Ok(config) };
         let impersonation = rest::Impersonation::default();
-        Ok(rest::Config { identity: Some((file.clone(), file)), impersonation, ..config.with_login(Login::None) })
+        Ok(rest::Config { identity: Some((file.clone(), file)), impersonation, login: Login::None, ..config })
     }
 }
 

@@ -117,7 +117,7 @@ impl Worker {
         sidecars.sort_by_key(|target| order(&target.name));
         let deadline = ending.deadline.subscribe();
         self.tasks.spawn_boxed(self.slot.cause.scope(async move {
-            let _step = fairlead_client::cause::timed("container stop", "");
+            let _step = fairlead_cause::timed("container stop", "");
             stop_all(others, sidecars, deadline).await;
             Done::Stop(Vec::new())
         }));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_client::cause;
+use fairlead_cause as cause;
 use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::InstantExt as _;
 use fairlead_typed::core_v1::PodStatus;

@@ -5,7 +5,7 @@ use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::sync::Arc;
 
-use fairlead_client::cause;
+use fairlead_cause as cause;
 use fairlead_client::typed::{Api, Cached};
 use fairlead_cri::{Labels, annotation, v1};
 use fairlead_errors::chain;

@@ -6,7 +6,8 @@ use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 
 use fairlead_cri::{Labels, Runtime};
-use fairlead_runtime::{ArchiveFile, ArchiveImage, Embedded, Settings, busybox_files, write_archive};
+use fairlead_image::{ArchiveFile, ArchiveImage, busybox_files, write_archive};
+use fairlead_runtime::{Embedded, Settings};
 use tokio::process::{Child, Command};
 
 use crate::fixture::eventually;

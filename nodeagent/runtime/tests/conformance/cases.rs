@@ -457,7 +457,7 @@ pub(crate) async fn pull_from_registry(f: Fixture) {
     let _registry = backend::daemon("docker-registry", &["serve", &config]);
     eventually("the registry", || async { tokio::net::TcpStream::connect(&address).await.is_ok() }).await;
     let archive = backend::archive(&directory, "app", |image| {
-        image.files.push(fairlead_runtime::ArchiveFile::file("greeting", 0o644, "pulled\n"));
+        image.files.push(fairlead_image::ArchiveFile::file("greeting", 0o644, "pulled\n"));
         image.entrypoint = shell("trap 'cat /greeting; exit 6' QUIT; id -u; sleep 10000 & wait");
         (image.user, image.stop_signal) = ("65534".into(), "SIGQUIT".into());
     });

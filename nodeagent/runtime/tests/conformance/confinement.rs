@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use fairlead_cri::v1;
-use fairlead_runtime::ArchiveFile;
+use fairlead_image::ArchiveFile;
 use rustix::fs::{Mode, OFlags};
 
 use crate::backend::STATE;

@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt as _;
 
 use fairlead_cri::{annotation, v1};
-use fairlead_runtime::ArchiveFile;
+use fairlead_image::ArchiveFile;
 
 use crate::backend::IMAGE;
 use crate::fixture::{Fixture, IDLE, context, pod_context, read_until, shell, streams};

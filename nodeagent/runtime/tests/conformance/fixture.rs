@@ -79,7 +79,7 @@ impl Fixture {
     }
 
     /// Imports a busybox image with more files.
-    pub(crate) async fn import(&self, files: Vec<fairlead_runtime::ArchiveFile>) -> Option<v1::ImageSpec> {
+    pub(crate) async fn import(&self, files: Vec<fairlead_image::ArchiveFile>) -> Option<v1::ImageSpec> {
         let (image, directory) = (format!("fairlead.example/{}:1", self.unique()), &self.backend.directory);
         let path = archive(directory, &image, |image| image.files.extend(files));
         if self.backend.kind == Kind::Containerd {

@@ -1,7 +1,7 @@
 //! The cases with the mounts and links of real workloads and images.
 
 use fairlead_cri::v1::{self, MountPropagation};
-use fairlead_runtime::ArchiveFile;
+use fairlead_image::ArchiveFile;
 
 use crate::fixture::{Fixture, IDLE, context, pod_context};
 

@@ -51,7 +51,7 @@ impl Decoder {
     }
 
     /// Forgets an unfinished record, at the end of a file.
-    pub fn next_file(&mut self) {
+    pub(crate) fn next_file(&mut self) {
         self.record.clear();
         self.is_oversized = false;
     }

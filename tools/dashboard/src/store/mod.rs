@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use fairlead_client::etcd::{Client, kv, pb};
+use fairlead_etcd_client::{Client, kv, pb};
 pub(crate) use metrics::Metrics;
 pub(crate) use observer::{Observation, Observer, STATUS_INTERVAL};
 use rustls::ClientConfig;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use fairlead_client::etcd::pb::StatusResponse;
+use fairlead_etcd_client::pb::StatusResponse;
 use fairlead_store_health::{Health, Quorum};
 use fairlead_task::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -178,7 +178,7 @@ impl Observation {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_client::etcd::pb::ResponseHeader;
+    use fairlead_etcd_client::pb::ResponseHeader;
 
     use super::*;
 

@@ -51,7 +51,6 @@ impl Tokens for ServiceAccounts {
 
 /// `--service-account-lookup=false`: a Secret-based token is accepted on its signature alone. Bound tokens are checked as always.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct WithoutLookup(pub ServiceAccounts);
 
 #[async_trait]

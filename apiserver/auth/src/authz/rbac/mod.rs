@@ -164,7 +164,6 @@ impl Authorizer for Rbac {
 }
 
 #[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
 #[allow(clippy::unwrap_used, reason = "test support")]
 pub mod testing {
     //! A cluster's roles in YAML, followed.

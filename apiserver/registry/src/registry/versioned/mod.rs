@@ -111,7 +111,6 @@ impl Store {
     ///
     /// # Errors
     /// Those of the webhook.
-    #[doc(hidden)]
     #[fairlead_task::compiled_once]
     pub async fn in_version(
         &self,
@@ -150,7 +149,6 @@ impl Store {
 
     /// The same object without the conversions that readers have made of it, so that the webhook is called again. A client may
     /// write back what it gets, and must not get what an earlier, faulty webhook made of it.
-    #[doc(hidden)]
     pub fn unconverted(&self, object: Arc<Object>, kind: &GroupVersionKind) -> Arc<Object> {
         if self.model().converter().is_none() || self.holds(&object, kind) {
             return object;

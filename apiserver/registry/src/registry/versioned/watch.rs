@@ -43,7 +43,6 @@ impl Store {
     ///
     /// # Errors
     /// As for [`Store::watch`]. The webhook's status is the source of an [`Error::Undecodable`] in the stream.
-    #[doc(hidden)]
     #[fairlead_task::compiled_once]
     pub async fn watch_converted(
         &self,
@@ -73,7 +72,6 @@ impl Store {
     }
 
     /// Converts later changes to the place's version as they happen, so that its next list does not depend on the webhook.
-    #[doc(hidden)]
     #[fairlead_task::compiled_once]
     pub async fn keep_converted(&self, place: &Place) {
         let is_needed = self.model().converter().is_some() && place.kind != self.0.kind;

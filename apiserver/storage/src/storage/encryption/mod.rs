@@ -39,7 +39,6 @@ use super::{BoxError, Key};
 use crate::file::BadFile;
 use crate::metrics;
 
-#[doc(hidden)]
 pub use self::at_hand::AtHand;
 
 /// Seeds that a key management service turns back at a time, for one resource.

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use fairlead_client::etcd::{Channel, FirstCluster};
+use fairlead_etcd_client::{Channel, FirstCluster};
 use futures::channel::mpsc;
 use futures::{FutureExt as _, StreamExt as _};
 use http_body::Frame;

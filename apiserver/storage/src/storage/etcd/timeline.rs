@@ -10,7 +10,7 @@ use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use fairlead_client::etcd::{mvccpb, pb};
+use fairlead_etcd_client::{mvccpb, pb};
 use fairlead_stall::Stall;
 use tokio::sync::watch;
 

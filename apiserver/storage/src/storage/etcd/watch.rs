@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use fairlead_client::etcd::mvccpb::event::EventType;
-use fairlead_client::etcd::{self, Client, WatchOptions, kv, mvccpb, pb};
+use fairlead_etcd_client::mvccpb::event::EventType;
+use fairlead_etcd_client::{self as etcd, Client, WatchOptions, kv, mvccpb, pb};
 use fairlead_stall::Stall;
 use futures::future::{BoxFuture, OptionFuture};
 

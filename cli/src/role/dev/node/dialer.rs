@@ -7,8 +7,8 @@ use std::os::fd::OwnedFd;
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Context as _;
-use fairlead_apiserver::cluster_network;
-use fairlead_net::netlink::in_namespace;
+use fairlead_apiserver_base::cluster_network;
+use fairlead_cni::netlink::in_namespace;
 use futures::FutureExt as _;
 use ipnet::IpNet;
 use tokio::net::{TcpSocket, TcpStream};

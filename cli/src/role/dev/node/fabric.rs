@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use fairlead_client::rest::{Client, Patch};
 use fairlead_client::typed::Api;
-use fairlead_net::netlink::{Netlink, in_namespace, route, sysctl};
+use fairlead_cni::netlink::{Netlink, in_namespace, route, sysctl};
 use fairlead_typed::core_v1::Service;
 use ipnet::Ipv4Net;
 use nix::sched::{CloneFlags, unshare};

@@ -59,7 +59,7 @@ impl Runtime {
         if requested == Some(Runtime::Fake) {
             return Ok((Runtime::Fake, None));
         }
-        match fairlead_nodeagent::probe().and_then(|()| init::probe().map_err(|error| format!("{error:#}"))) {
+        match fairlead_runtime::probe().and_then(|()| init::probe().map_err(|error| format!("{error:#}"))) {
             Ok(()) => Ok((Runtime::Containers, None)),
             Err(reason) if requested.is_some() => bail!("--runtime containers cannot work here: {reason}"),
             Err(reason) => Ok((Runtime::Fake, Some(reason))),

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
 use bytes::Bytes;
-use fairlead_client::etcd::mvccpb::KeyValue;
-use fairlead_client::etcd::pb::RangeRequest;
-use fairlead_client::etcd::{Client, kv};
+use fairlead_etcd_client::mvccpb::KeyValue;
+use fairlead_etcd_client::pb::RangeRequest;
+use fairlead_etcd_client::{Client, kv};
 use futures::future::{join_all, try_join_all};
 use maud::{Html, html};
 

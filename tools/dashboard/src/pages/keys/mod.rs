@@ -10,7 +10,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use fairlead_client::etcd::Client;
+use fairlead_etcd_client::Client;
 use maud::{Html, html};
 
 use crate::problem::{Cause, Result, within};

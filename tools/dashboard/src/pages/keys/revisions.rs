@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::Bytes;
-use fairlead_client::etcd::mvccpb::KeyValue;
-use fairlead_client::etcd::pb::RangeRequest;
-use fairlead_client::etcd::pb::watch_create_request::FilterType;
-use fairlead_client::etcd::{Client, Error, Update, kv};
+use fairlead_etcd_client::mvccpb::KeyValue;
+use fairlead_etcd_client::pb::RangeRequest;
+use fairlead_etcd_client::pb::watch_create_request::FilterType;
+use fairlead_etcd_client::{Client, Error, Update, kv};
 use maud::{Html, html};
 use tokio::sync::Notify;
 

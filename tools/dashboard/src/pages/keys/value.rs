@@ -4,7 +4,7 @@
 
 use fairlead_api::body::{self, Form};
 use fairlead_api::json::Unknown;
-use fairlead_client::etcd::mvccpb::KeyValue;
+use fairlead_etcd_client::mvccpb::KeyValue;
 use fairlead_explain::secrets::is_embedded_in;
 use maud::{Html, html};
 

@@ -1,25 +1,18 @@
-//! The settings that [`super::Config`] does not hold: limits of the port, and the flags of the controllers in other crates.
+//! The flags of the controllers in other crates.
 
 use std::sync::Arc;
 
 use fairlead_client::controller::{Context, Error};
 use futures::future::BoxFuture;
 
-use super::ListenerLimits;
-
-/// Further settings of the manager; defaults are kube-controller-manager's.
+/// The settings of the controllers in other crates; defaults are kube-controller-manager's.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct Extended {
-    /// Restrictions on the port that serves health and metrics.
-    pub limits: ListenerLimits,
+pub struct ControllerSettings {
     apps: fairlead_apps::Settings,
     batch: fairlead_batch::Settings,
     cluster: fairlead_cluster::Settings,
     policy: fairlead_policy::Settings,
     volumes: fairlead_volume_controllers::Settings,
-    /// The controller flags that were set.
-    pub(super) flags: Vec<String>,
 }
 
 /// Runs a controller until its context shuts down.
@@ -37,16 +30,14 @@ fn with_settings<S: Clone + Send + Sync>(table: Table<S>, settings: &S) -> Vec<(
     controllers
 }
 
-impl Extended {
+impl ControllerSettings {
     /// Sets a controller's flag, named without leading dashes. `None` if no controller has it, an error if the value is invalid.
     pub fn set(&mut self, flag: &str, value: &str) -> Option<Result<(), String>> {
-        let result = (self.apps.set(flag, value))
+        (self.apps.set(flag, value))
             .or_else(|| self.batch.set(flag, value))
             .or_else(|| self.cluster.set(flag, value))
             .or_else(|| self.volumes.set(flag, value))
-            .or_else(|| self.policy.set(flag, value))?;
-        self.flags.push(flag.to_owned());
-        Some(result)
+            .or_else(|| self.policy.set(flag, value))
     }
 
     /// Checks the flags that depend on each other.

@@ -1,3 +1,0 @@
-//! The controllers' metrics, under upstream's names and labels.
-
-pub use fairlead_component::Metrics;
