@@ -14,10 +14,11 @@ use prost::Message;
 use crate::raft::{Lineage, wire};
 use crate::rpc::validate;
 use crate::state::alarm::Alarms;
+use crate::state::apply::Proposal;
 use crate::state::apply::batches::{Batches, Tracked};
 use crate::state::apply::requests::{self, Requests};
-use crate::state::apply::{Proposal, decode_header, encode_header};
 use crate::state::auth::Auth;
+use crate::state::command::{decode_header, encode_header};
 use crate::state::member::Members;
 use crate::state::{lease, mvcc, snapshot_file};
 use crate::storage::engine::mem::MemEngine;
@@ -211,7 +212,7 @@ mod tests {
         #[test]
         fn a_txn_with_a_request_id_survives_the_round_trip(slot: u128, sequence: u64, since: u64, user: Option<u64>) {
             let identity = user.map(|revision| crate::state::auth::Identity { name: "user".into(), revision });
-            let txn = crate::state::apply::Command::Txn(fairlead_proto::served::etcdserverpb::TxnRequest::default());
+            let txn = crate::state::command::Command::Txn(fairlead_proto::served::etcdserverpb::TxnRequest::default());
             let proposal = Proposal::Once(requests::RequestId { slot, sequence, since }, identity, txn);
             let mut encoded = BytesMut::new();
             proposal.encode(&mut encoded);

@@ -1,20 +1,19 @@
-//! Fairlead's store: an etcd v3 server on openraft and RocksDB.
+//! Fairlead's store: an etcd v3 server on openraft and RocksDB. [`Store`] is one member.
 //!
-//! [`Store`] puts the rooms together; each room's door is its module's documentation.
+//! ```text
+//! server ─▶ archive ─▶ offline ─▶ rpc ─▶ raft ─▶ state ─▶ storage ─▶ base
+//! ```
+//! A part imports only those to its right. A put passes from `rpc` to `storage`.
 
 pub mod archive;
 pub mod base;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 pub mod offline;
-mod options;
 pub mod raft;
-pub mod rpc;
+mod rpc;
 pub mod server;
 pub mod state;
 pub mod storage;
 
-pub use options::Options;
 pub use server::store::{Error, Seams, Store};
-pub use storage::engine::open::rocks_engine;
-pub use storage::log::OpenDisk;

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use fairlead_proto::served::etcdserverpb as pb;
+use fairlead_store::offline::backup::either_form;
 use fairlead_store::state::mvcc::{Config, Mvcc, Writer};
 use fairlead_store::state::snapshot_file::{self, Header};
 use fairlead_store::state::watch::RevisionEvents;
@@ -107,7 +108,7 @@ async fn assert_upgrades(
     snapshot_file::create(&*upgraded.snapshot(), &header, &file).expect("written");
     snapshot_file::verify_contents(&file).expect("whole");
     let loaded = open(&directory.path().join("state"));
-    snapshot_file::load(&file, &*loaded).expect("loaded");
+    either_form::load(&file, &*loaded).expect("loaded");
     assert_eq!(format(&*loaded), formats[1]);
     let (loaded, _) = Mvcc::open(loaded, Config::default()).expect("opens");
     assert_eq!(served(&loaded, old.compact_revision()), served(&old, old.compact_revision()));
@@ -126,11 +127,11 @@ async fn the_state_of_a_released_member_upgrades() {
 async fn a_released_backup_loads_and_upgrades() {
     let directory = unpack("469ad0c/backup");
     let file = directory.path().join("backup.snap");
-    let header = snapshot_file::read_header(&file).expect("a header");
+    let header = either_form::read_header(&file).expect("a header");
     for version in [3, 5] {
         let engines = ["kept", "upgraded"].map(|name| {
             let engine = open(&directory.path().join(format!("{name}-{version}")));
-            snapshot_file::load(&file, &*engine).expect("loaded");
+            either_form::load(&file, &*engine).expect("loaded");
             engine
         });
         assert_upgrades(engines, version, |revision| Some(Header { revision, ..header.clone() })).await;

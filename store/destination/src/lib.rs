@@ -287,10 +287,6 @@ impl Destination {
     }
 }
 
-// No operation leaves state behind in it. The store's released `Options` has these traits, and holds a destination.
-impl std::panic::UnwindSafe for Destination {}
-impl std::panic::RefUnwindSafe for Destination {}
-
 impl fmt::Display for Destination {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.location)

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::record::{Published, Retention};
 use super::{Health, Time};
-use crate::Options;
+use crate::base::config::Config;
 use crate::base::time::clock::{SKEW_MAX, majority_offset};
 
 /// The path of the peer port that has a member's [`Vote`].
@@ -25,14 +25,14 @@ pub(super) struct Wishes {
 }
 
 impl Wishes {
-    pub(super) fn of(options: &Options) -> Wishes {
-        let backups = options.archive.retention.max(1) as u64;
-        let interval = options.backup.interval.as_secs_f64();
+    pub(super) fn of(config: &Config) -> Wishes {
+        let backups = config.archive.retention.max(1) as u64;
+        let interval = config.backup.interval.as_secs_f64();
         let retention = Retention { backups, seconds: (interval * backups as f64).ceil() as u64 };
         Wishes {
-            retention: options.archive.destination.as_ref().map(|_| retention),
-            recipients: options.archive.recipients.clone(),
-            is_plain: options.archive.is_plain,
+            retention: config.archive.destination.as_ref().map(|_| retention),
+            recipients: config.archive.recipients.clone(),
+            is_plain: config.archive.is_plain,
         }
     }
 }
@@ -75,8 +75,8 @@ struct Response {
 }
 
 /// The response of [`WISHES_PATH`].
-pub(crate) fn wishes(options: &Options, health: &Health) -> impl Serialize + use<> {
-    Response { wishes: Wishes::of(options), time: Time::now().0, seen: health.seen() }
+pub(crate) fn wishes(config: &Config, health: &Health) -> impl Serialize + use<> {
+    Response { wishes: Wishes::of(config), time: Time::now().0, seen: health.seen() }
 }
 
 #[derive(Clone, Debug, Default)]

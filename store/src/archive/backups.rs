@@ -13,8 +13,8 @@ use super::catalog::{Kind, Part, Timeline};
 use super::record::{Record, digest};
 use super::task::{Member, Target, detached};
 use super::{Time, envelope, integrity};
+use crate::base::files::failed;
 use crate::offline::backup;
-use crate::offline::recovery::failed;
 
 /// The pause after a backup is a second, doubled for each failure in a row, up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(5 * 60);

@@ -41,14 +41,6 @@ pub struct Keys {
     have_opened: Arc<AtomicBool>,
 }
 
-// Keys never change. The released `Archive` has these traits, and holds them.
-impl std::panic::UnwindSafe for Keys {}
-impl std::panic::RefUnwindSafe for Keys {}
-const _: () = {
-    const fn is_unwind_safe<T: std::panic::UnwindSafe + std::panic::RefUnwindSafe>() {}
-    is_unwind_safe::<super::Archive>();
-};
-
 impl Keys {
     /// Reads secret keys (`AGE-SECRET-KEY-1…`) and public keys (`age1…`), one in each line.
     ///

@@ -12,9 +12,9 @@ use tempfile::{NamedTempFile, TempPath};
 use super::catalog::Part;
 use super::envelope::{Keys, unpack_backup};
 use super::segment::{Segment, SegmentFile, damaged};
+use crate::base::files::failed;
 use crate::offline::backup;
 use crate::offline::migration::Progress;
-use crate::offline::recovery::failed;
 use crate::state::snapshot_file;
 use crate::storage::disk;
 

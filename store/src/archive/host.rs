@@ -110,7 +110,7 @@ pub(super) fn owner(member: &str, data_dir: &std::path::Path) -> Owner {
 
 impl Running {
     async fn ask(&self, voter: u64) -> Option<Vote> {
-        let (node, sent) = (self.ctx.extras().node.as_ref()?, self.own_time());
+        let (node, sent) = (self.ctx.node.as_ref()?, self.own_time());
         let response = node.post_to_peer(voter, WISHES_PATH, Vec::new(), RESPONSE_MAX).await.ok()?;
         Vote::decode(&response, sent, self.own_time())
     }
@@ -137,7 +137,7 @@ impl Host for Running {
     fn cluster_name(&self) -> String {
         let mut names: Vec<String> = self.ctx.members.list().into_iter().map(|it| it.name).collect();
         names.sort();
-        self.ctx.extras().options.archive.name.clone().unwrap_or_else(|| names.join(","))
+        self.ctx.config.archive.name.clone().unwrap_or_else(|| names.join(","))
     }
 
     fn restored_from(&self) -> io::Result<Option<String>> {
@@ -186,7 +186,7 @@ impl Host for Running {
 
     async fn propose(&self, record: Bytes) -> io::Result<()> {
         let proposal = Proposal::Cluster(member::Change::replace_archive_record(record));
-        match self.ctx.log().replicate(proposal, &Trace::default()).await.map(|reply| reply.answer) {
+        match self.ctx.consensus.replicate(proposal, &Trace::default()).await.map(|reply| reply.answer) {
             Ok(Answer::Cluster(member::Answer::Accepted)) => Ok(()),
             Ok(_) => Err(io::Error::other("the timeline's record has changed meanwhile")),
             Err(error) => Err(io::Error::other(format!("cannot agree on the timeline's record: {error}"))),

@@ -14,8 +14,8 @@ use tokio::time::Instant;
 use super::Keys;
 use super::catalog::{TIMELINE_PREFIX, Timeline};
 use super::envelope::{AGE_MAGIC, is_post_quantum};
-use super::ledger::Ledger;
 use super::record::{Published, Record};
+use super::record_cache::RecordCache;
 use super::segment::SegmentFile;
 use super::task::{Member, POLL, detached};
 
@@ -73,11 +73,11 @@ fn key_file_warning(path: &Path, loaded: &[String]) -> Option<String> {
 
 async fn watch_record(member: &Member) {
     // The plain timeline and the check for which the others were last read, and until when that holds.
-    let (mut ledger, mut read) = (Ledger::new(), None::<((String, u64), Instant)>);
+    let (mut record_cache, mut read) = (RecordCache::new(), None::<((String, u64), Instant)>);
     loop {
         tokio::time::sleep(RECORD_EVERY).await;
-        ledger.refresh(&*member.host);
-        let Some(record) = ledger.agreed() else { continue };
+        record_cache.refresh(&*member.host);
+        let Some(record) = record_cache.agreed() else { continue };
         if !record.recipients.is_empty() || member.host.status().leading.is_none() {
             read = None;
             member.health.update(|it| raise(&mut it.record_warning, unused_keys(record, &member.wishes.recipients)));

@@ -14,8 +14,8 @@ use tempfile::{NamedTempFile, TempDir};
 
 use super::point::Visit;
 use super::{Change, Extracted, Point};
+use crate::base::files::failed;
 use crate::offline::migration::{self, Digest, Progress};
-use crate::offline::recovery::failed;
 use crate::offline::{backup, restore};
 use crate::raft;
 use crate::state::mvcc::{self, Mvcc};

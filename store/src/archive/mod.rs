@@ -3,7 +3,7 @@
 //! ```text
 //! leader: log ─▶ writer ─▶ TIMELINE/changes/*.seg ─┐
 //!       state ─▶ backups ─▶ TIMELINE/backups/*.db ─┼▶ catalog ─▶ replay ─▶ a snapshot of one point, or a list of changes
-//!        Raft ─▶ ledger ─▶ TIMELINE/record.json ───┘
+//!        Raft ─▶ record ─▶ TIMELINE/record.json ───┘
 //! ```
 //! The log is the queue: no write waits for the destination. Files are ordered by the log, never by a clock. The record says
 //! which of them should exist. `docs/design/disk-format.md` has the format.
@@ -15,6 +15,7 @@ mod boot;
 
 mod catalog;
 mod choose;
+mod clock_jumps;
 mod ends;
 mod envelope;
 mod fetch;
@@ -23,7 +24,6 @@ mod history_test;
 mod host;
 mod integrity;
 mod key_checks;
-mod ledger;
 mod locate;
 mod lone;
 mod metrics;
@@ -32,6 +32,7 @@ mod point;
 mod probe;
 mod reader;
 mod record;
+mod record_cache;
 mod replay;
 mod report;
 mod restored;
@@ -40,7 +41,6 @@ mod retention;
 mod segment;
 mod task;
 mod verify;
-mod witness;
 mod writer;
 
 pub(crate) use agreement::{WISHES_PATH, wishes};
@@ -60,6 +60,4 @@ pub use restored::{hash_restored, note_earlier_timelines, note_keys, note_parent
 pub use retention::{hold, hold_reason, release};
 pub(crate) use task::{Archiver, detached};
 
-pub use crate::base::time::Time;
-pub use crate::offline::restore::SCRATCH_PREFIX;
-pub use crate::options::archive::Settings;
+use crate::base::time::Time;

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::record::{Owner, Published};
 use super::task::Member;
-use crate::base::planted::{self, NamedBug};
+use crate::base::planted::{self, Bug};
 
 /// The longest time between two of a writer's reads of its published record.
 pub(super) const CHECK_MAX: Duration = Duration::from_secs(5);
@@ -36,7 +36,7 @@ pub(super) async fn is_alive(member: &Member, published: &mut Published, first_l
     let (own, timeline) = (member.host.owner(), published.record.timeline.clone());
     let (mut claimed, mut overwrites) = (None::<Instant>, 0);
     let has_ended = |it: &Published| it.is_released || is_known(&it.record.writer, &own, first_led);
-    while !has_ended(published) && !planted::is(NamedBug::CopyContinuesTimeline) {
+    while !has_ended(published) && !planted::is(Bug::CopyContinuesTimeline) {
         if published.rejected == Some(own.process) {
             return Ok(true);
         } else if published.claim.is_none() || claimed.is_none() {

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::Health;
 use super::agreement::Seen;
-use super::ledger::Ledger;
+use super::record_cache::RecordCache;
 use super::retention;
 use super::task::{Member, POLL, detached};
 use crate::raft::Feed;
@@ -68,12 +68,12 @@ fn contact(health: &Health, began: Instant) -> (bool, bool) {
 
 pub(super) async fn run(member: &Member) {
     let file = format!("probe-{:08x}", crc32c::crc32c(member.host.owner().member.as_bytes()));
-    let (mut written, mut ledger) = (None::<Instant>, Ledger::new());
+    let (mut written, mut record_cache) = (None::<Instant>, RecordCache::new());
     // The generation that must be published by now, and a later one with the time at which it was seen.
     let (mut due, mut awaited) = (0, None::<(u64, Instant)>);
     loop {
-        ledger.refresh(&*member.host);
-        let (check, record) = (member.health.wanted_check(), ledger.agreed());
+        record_cache.refresh(&*member.host);
+        let (check, record) = (member.health.wanted_check(), record_cache.agreed());
         // The record is published before the first backup begins.
         let timeline = record.filter(|it| !it.backups.is_empty()).map(|it| it.timeline.clone());
         let is_asked = member.health.read(|it| it.probed_check) < check;
@@ -110,8 +110,8 @@ pub(super) async fn run(member: &Member) {
         });
         while Instant::now() < next && member.health.wanted_check() == check {
             tokio::time::sleep(2 * POLL).await;
-            ledger.refresh(&*member.host);
-            let newer = ledger.agreed().map(|it| it.generation).filter(|it| *it > due);
+            record_cache.refresh(&*member.host);
+            let newer = record_cache.agreed().map(|it| it.generation).filter(|it| *it > due);
             awaited = awaited.or(newer.map(|it| (it, Instant::now())));
             if let Some((generation, _)) = awaited.take_if(|it| it.1.elapsed() >= PUBLISH_MAX) {
                 due = generation;

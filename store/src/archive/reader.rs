@@ -19,13 +19,13 @@ use super::record::Published;
 use super::replay::{Replay, Replayed};
 use super::segment::is_damage;
 use super::{Change, Extracted, Keys, NamedPoint, Point, Position, Range, Time};
-use crate::base::planted::{self, NamedBug};
+use crate::base::files::failed;
+use crate::base::planted::{self, Bug};
 use crate::base::time::clock::SKEW_MAX;
 use crate::offline::migration::{self, Progress};
-use crate::offline::recovery::failed;
 use crate::raft::offline::{Content, content};
-use crate::state::apply::decode_header;
 use crate::state::apply::stamp::Stamp;
+use crate::state::command::decode_header;
 
 /// The candidates that the error for a doubtful time lists.
 const CANDIDATES_MAX: usize = 10;
@@ -72,16 +72,8 @@ impl Archive {
     /// Lists the archive at `destination`, which may be empty.
     ///
     /// # Errors
-    /// Those of the destination.
-    pub fn open(destination: Destination, progress: Option<Progress>) -> io::Result<Archive> {
-        Archive::open_with(destination, ReadOptions { progress, ..ReadOptions::default() })
-    }
-
-    /// As [`Archive::open`], with `options`.
-    ///
-    /// # Errors
     /// Those of the destination, and of [`Archive::select`].
-    pub fn open_with(destination: Destination, options: ReadOptions) -> io::Result<Archive> {
+    pub fn open(destination: Destination, options: ReadOptions) -> io::Result<Archive> {
         let ReadOptions { keys, timeline: wanted, progress } = options;
         let mut names = destination.directories()?;
         names.retain(|name| name.starts_with(TIMELINE_PREFIX));
@@ -177,7 +169,7 @@ impl Archive {
     /// The entries among which the clock has passed `time`.
     fn locate(&self, time: Time) -> io::Result<Span> {
         let timeline = &self.timelines[0];
-        if planted::is(NamedBug::TimeOrdersFiles)
+        if planted::is(Bug::TimeOrdersFiles)
             && let Some(backup) = timeline.backups.iter().rfind(|it| it.time <= time)
         {
             return Ok((backup.end, timeline.chain(backup).end));
@@ -228,7 +220,7 @@ impl Archive {
                     continue;
                 };
                 // Earlier releases have not ended a segment where the clock jumped.
-                if latest.min(time).since(stamp.time) > SKEW_MAX && !planted::is(NamedBug::TimeOrdersFiles) {
+                if latest.min(time).since(stamp.time) > SKEW_MAX && !planted::is(Bug::TimeOrdersFiles) {
                     return Err(self.doubtful(time, vec![found.unwrap_or(index), to]).into());
                 }
                 latest = latest.max(stamp.time);

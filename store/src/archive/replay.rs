@@ -10,13 +10,14 @@ use super::catalog::Part;
 use super::point::Visit;
 use super::segment::{Segment, damaged};
 use super::{Change, Point, Position, Time};
-use crate::base::planted::{self, NamedBug};
-use crate::offline::recovery::failed;
+use crate::base::files::failed;
+use crate::base::planted::{self, Bug};
 use crate::raft::History;
 use crate::raft::offline::{Content, content};
 use crate::state::apply::batches::Tracked;
 use crate::state::apply::stamp::{Stamp, commands_length};
-use crate::state::apply::{Applier, decode_header, encode_header, has_jump, offline_applier};
+use crate::state::apply::{Applier, has_jump, offline_applier};
+use crate::state::command::{decode_header, encode_header};
 use crate::state::mvcc::{Jumps, Mvcc};
 use crate::state::watch::Kind;
 use crate::storage::engine::{Batch, Engine, Family};
@@ -136,7 +137,7 @@ impl<'a, 'v> Replay<'a, 'v> {
         let Some((id, count, mut commands)) = header else { return Ok(()) };
         let mark = (time, self.times.0 <= time.unwrap_or(bound) && time.is_none_or(|it| it <= self.times.1));
         self.time = time;
-        if !may_end || planted::is(NamedBug::RestoreWholeBatch) {
+        if !may_end || planted::is(Bug::RestoreWholeBatch) {
             self.group.push((entry.id, mark, entry.payload.clone()));
             self.group_size = (self.group_size.0 + entry.payload.len(), self.group_size.1 + i64::from(count));
             return if may_end || self.group_size.0 >= GROUP_BYTES { self.flush() } else { Ok(()) };
@@ -234,7 +235,7 @@ mod tests {
 
     use super::super::catalog::Kind;
     use super::*;
-    use crate::state::apply::{BatchId, Command};
+    use crate::state::command::{BatchId, Command};
     use crate::storage::engine::mem::MemEngine;
 
     fn entry(index: u64, batch: u64, keys: &[&'static str]) -> Entry {

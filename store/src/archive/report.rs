@@ -206,7 +206,7 @@ impl Health {
 
 /// This member's report. With `wants_check`, it looks at the destination first.
 pub(crate) async fn report(ctx: &Context, health: &Health, wants_check: bool) -> Report {
-    let destination = &ctx.extras().options.archive.destination;
+    let destination = &ctx.config.archive.destination;
     let is_checked = wants_check && destination.is_some();
     if is_checked {
         health.check().await;
@@ -215,7 +215,7 @@ pub(crate) async fn report(ctx: &Context, health: &Health, wants_check: bool) ->
     if is_checked && done < health.wanted_check() && report.problems.is_empty() {
         report.warnings.push(format!("{} within {} s", Report::NO_RESPONSE, CHECK_WAIT.as_secs()));
     }
-    if let Some(record) = super::ledger::decode(&ctx.members.archive_record()).filter(|_| destination.is_some()) {
+    if let Some(record) = super::record_cache::decode(&ctx.members.archive_record()).filter(|_| destination.is_some()) {
         let advice = "the archive is encrypted to its earlier keys; set --archive-key-file, to an empty file to end the encryption";
         report.warnings.extend(record.has_parent_keys.then(|| advice.to_owned()));
         (report.is_encrypted, report.timeline) = (!record.recipients.is_empty(), Some(record.timeline));

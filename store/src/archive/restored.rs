@@ -5,7 +5,7 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use super::{Keys, NamedPoint};
-use crate::offline::recovery::failed;
+use crate::base::files::failed;
 use crate::offline::{migration, restore};
 use crate::raft;
 use crate::state::mvcc::{self, Hashed, Mvcc};

@@ -11,8 +11,8 @@ use fairlead_destination::Destination;
 use super::agreement::{Seen, Votes};
 use super::catalog::{Part, TIMELINE_PREFIX, Timeline};
 use super::host::Host;
-use super::ledger::{self, Ledger};
 use super::record::{Owner, Parent, Published, Record};
+use super::record_cache::{self, RecordCache};
 use super::segment::{Header, SegmentFile, digest, is_damage};
 use super::task::{Member, detached};
 use super::{NamedPoint, Position, audit, owner};
@@ -84,32 +84,32 @@ impl Found {
 
 /// What a leader knows from before its term.
 pub(super) struct Past<'a> {
-    pub(super) ledger: &'a mut Ledger,
+    pub(super) record_cache: &'a mut RecordCache,
     /// The first term in which this process has heard from a leader.
     pub(super) first_led: Option<u64>,
 }
 
-/// Afterwards the ledger has the record of the returned timeline, with this member as its writer.
+/// Afterwards the cache has the record of the returned timeline, with this member as its writer.
 pub(super) async fn take_over(member: &Member, term: u64, past: Past<'_>, votes: &Votes) -> io::Result<Found> {
-    let (host, ledger) = (&*member.host, past.ledger);
+    let (host, record_cache) = (&*member.host, past.record_cache);
     let status = host.status();
     let epoch = status.epoch.filter(|_| status.cluster_version >= version::STAMPS).ok_or_else(|| {
         io::Error::other("the archive begins once every member runs this version; upgrade, start or remove the others")
     })?;
     let first_name = format!("{TIMELINE_PREFIX}{epoch:016x}");
     // A new leader may not have applied the last record yet.
-    require_quorum(host, ledger).await?;
-    let known = ledger.agreed().map(|it| it.timeline.clone());
+    require_quorum(host, record_cache).await?;
+    let known = record_cache.agreed().map(|it| it.timeline.clone());
     let candidates = candidates(member, &first_name, known.clone()).await?;
     if known.is_some() {
         votes.require_record_not_elsewhere(candidates.first().map_or(Seen::Missing, |it| it.seen))?;
     }
     // Again, so that nothing in the listing is ahead of this member unless it is from another history.
-    require_quorum(host, ledger).await?;
+    require_quorum(host, record_cache).await?;
     let mut own = None::<Found>;
     let mut foreign = None;
     for candidate in candidates.into_iter().filter(|it| !it.is_empty()) {
-        if !candidate.is_own(host, ledger.agreed()).await? {
+        if !candidate.is_own(host, record_cache.agreed()).await? {
             foreign =
                 Some((candidate, "its files are not all of this cluster's history, as after a rollback or a copy"));
         } else if own.as_ref().is_none_or(|it| it.timeline.head() < candidate.timeline.head()) {
@@ -122,7 +122,7 @@ pub(super) async fn take_over(member: &Member, term: u64, past: Past<'_>, votes:
         foreign = own.take().map(|it| (it, "another cluster is writing it, so this one is a copy"));
     }
 
-    let (mut record, position) = (ledger.present(), host.position().await?);
+    let (mut record, position) = (record_cache.present(), host.position().await?);
     let found = match (own, foreign, known) {
         (Some(found), ..) => {
             continue_record(&mut record, &found, host, &member.target.destination.to_string());
@@ -168,22 +168,22 @@ pub(super) async fn take_over(member: &Member, term: u64, past: Past<'_>, votes:
     if record.has_parent_keys {
         tracing::warn!(target: "archive", "no voter has --archive-key-file, so the archive keeps its earlier keys");
     }
-    ledger.store(host, record).await?;
+    record_cache.store(host, record).await?;
     Ok(found)
 }
 
-async fn require_quorum(host: &dyn Host, ledger: &mut Ledger) -> io::Result<()> {
+async fn require_quorum(host: &dyn Host, record_cache: &mut RecordCache) -> io::Result<()> {
     if !host.has_quorum().await {
         return Err(io::Error::other("no quorum"));
     }
-    ledger.refresh(host);
+    record_cache.refresh(host);
     Ok(())
 }
 
 /// The timeline of the record, or else all of the epoch.
 async fn candidates(member: &Member, first_name: &str, known: Option<String>) -> io::Result<Vec<Found>> {
     let (destination, prefix) = (member.target.destination.clone(), first_name.to_owned());
-    let in_full = known.is_none() && ledger::is_replicated(&*member.host);
+    let in_full = known.is_none() && record_cache::is_replicated(&*member.host);
     detached(move || {
         let names = known.map_or_else(|| destination.directories(), |name| Ok(vec![name]))?;
         let names = names.into_iter().filter(|name| name.starts_with(&prefix));

@@ -17,8 +17,8 @@ use fairlead_destination::Destination;
 use super::catalog::Part;
 use super::envelope::{self, Keys};
 use crate::raft::{History, Lineage};
-use crate::state::apply::HEADER_BYTES;
 use crate::state::apply::stamp::Stamp;
+use crate::state::command::HEADER_BYTES;
 use crate::state::formats;
 use crate::storage::log::{Entry, LogId};
 

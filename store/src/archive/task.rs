@@ -125,12 +125,12 @@ fn spawn(work: Box<dyn FnOnce() + Send>) -> io::Result<()> {
 impl Archiver {
     /// Call before Raft runs, so that no unarchived entry is purged.
     pub(crate) fn start(ctx: &Context, feed: Feed, config: &Config) -> prometheus::Result<Archiver> {
-        let (mut archiver, options) = (Archiver::default(), &ctx.extras().options);
-        let (metrics, interval) = (Metrics::register(ctx.metrics.registry())?, options.archive.interval);
-        let Some(destination) = options.archive.destination.clone() else { return Ok(archiver) };
-        if !options.archive.recipients.is_empty()
+        let mut archiver = Archiver::default();
+        let (metrics, interval) = (Metrics::register(ctx.metrics.registry())?, config.archive.interval);
+        let Some(destination) = config.archive.destination.clone() else { return Ok(archiver) };
+        if !config.archive.recipients.is_empty()
             && let Err(error) =
-                crate::offline::migration::Origin::note_keys(&*feed.engine(), &options.archive.recipients)
+                crate::offline::migration::Origin::note_keys(&*feed.engine(), &config.archive.recipients)
         {
             tracing::warn!(target: "archive", %error, "cannot note the keys for the first backups");
         }
@@ -146,10 +146,10 @@ impl Archiver {
             host: host.clone(),
             target: Target { destination, data_dir, can_spare: Arc::new(move |bytes| reserve.can_spare(bytes)) },
             interval,
-            backup_interval: options.backup.interval,
-            wishes: Wishes::of(options),
+            backup_interval: config.backup.interval,
+            wishes: Wishes::of(config),
             flags_id: crate::state::data_dir::founder_ids(config).map(|ids| crate::state::member::cluster_id(&ids)),
-            key_file: options.archive.key_file.clone().filter(|path| path.is_file()),
+            key_file: config.archive.key_file.clone().filter(|path| path.is_file()),
             metrics,
             health: Arc::clone(&archiver.health),
         };
@@ -307,11 +307,11 @@ impl Member {
     ) -> io::Result<()> {
         let status = self.host.status();
         lasting.first_led = lasting.first_led.or(status.led).or(status.leading);
-        lasting.ledger.refresh(&*self.host);
+        lasting.record_cache.refresh(&*self.host);
         self.health
             .update(|it| it.leading_since = status.leading.map(|_| it.leading_since.unwrap_or_else(Instant::now)));
         let is_new = self.health.read(|it| it.leading_since.is_some_and(|since| since.elapsed() < LOOK_MAX));
-        let waits = is_new && !is_stopping && lasting.ledger.agreed().is_some() && !votes.have_looked();
+        let waits = is_new && !is_stopping && lasting.record_cache.agreed().is_some() && !votes.have_looked();
         let mut writer = match (kept.take().filter(|writer| writer.is_current(self, status.leading)), status.leading) {
             (Some(writer), _) => writer,
             (None, Some(_)) if waits => return Ok(()),

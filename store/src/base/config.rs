@@ -7,9 +7,14 @@
 //! Does not: read files, resolve names (but for `validate_bootstrap`), know flags.
 //! Source of names, defaults and rules: etcd `server/embed/config.go`, `server/config/config.go`.
 
-mod client_policy;
+pub mod archive;
+pub mod auth;
+pub mod backup;
+pub mod cluster;
 pub mod duration;
 mod error;
+pub mod etcd_settings;
+pub mod http;
 mod initial_cluster;
 mod limits;
 mod tls;
@@ -19,24 +24,20 @@ mod validate;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
-use crate::storage::log;
-
-pub use client_policy::ClientPolicy;
 pub use error::Invalid;
 pub use initial_cluster::InitialCluster;
 pub use limits::Limits;
 pub use tls::{Tls, TlsVersion};
-pub use url::{Scheme, Url};
+pub use url::Url;
 pub(crate) use validate::same_addresses;
 
 /// The etcd version whose contract is served; what `--version`, `/version` and `Status` report.
 pub const ETCD_VERSION: &str = "3.7.1";
 
+pub(crate) const LOG_SEGMENT_BYTES_DEFAULT: u64 = 8 << 20;
+
 /// Everything the store is told from outside.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
+#[derive(Debug, Clone)]
 pub struct Config {
     /// The member's name, unique in the cluster. Default `default` (etcd).
     pub name: String,
@@ -68,10 +69,8 @@ pub struct Config {
     pub strict_reconfig_check: bool,
 
     /// Time between two heartbeats of the leader, 1 ms or more. Default 100 ms (etcd).
-    #[serde(with = "duration")]
     pub heartbeat_interval: Duration,
     /// Silence of the leader after which a follower campaigns; 5 heartbeats or more, 50 s at most. Default 1 s (etcd).
-    #[serde(with = "duration")]
     pub election_timeout: Duration,
     /// Ask before an election whether it could be won, so that a returning member does not depose a leader. Default true (etcd).
     pub pre_vote: bool,
@@ -97,18 +96,18 @@ pub struct Config {
     /// `--v2-deprecation=write-only-drop-data`: the import of etcd's data directory may leave out keys of the v2 API.
     pub drops_v2_keys: bool,
     /// Pause between two steps of a compaction. Default 10 ms (etcd).
-    #[serde(with = "duration")]
     pub compaction_sleep_interval: Duration,
     /// Time between two progress notifications of an idle watch. Default 10 min (etcd).
-    #[serde(with = "duration")]
     pub watch_progress_notify_interval: Duration,
 
     /// An HTTP/2 ping is sent to a client idle for this long; 0 never. Default 2 h (etcd `--grpc-keepalive-interval`).
-    #[serde(with = "duration")]
     pub grpc_keepalive_interval: Duration,
     /// A client that does not answer the ping within this is dropped; 0 turns pings off. Default 20 s (etcd `--grpc-keepalive-timeout`).
-    #[serde(with = "duration")]
     pub grpc_keepalive_timeout: Duration,
+    /// Minimum time between a client's HTTP/2 pings (`--grpc-keepalive-min-time`). Default 0, which allows any rate.
+    pub grpc_keepalive_min_time: Duration,
+    /// Hosts that a client's HTTP request without TLS may name (`--host-whitelist`). Default empty, which allows all.
+    pub host_whitelist: Vec<String>,
     /// Let several processes bind one port (`SO_REUSEPORT`). Default false (etcd).
     pub socket_reuse_port: bool,
 
@@ -120,19 +119,29 @@ pub struct Config {
     /// How much `/metrics` tells. Default basic (etcd).
     pub metrics: MetricsLevel,
     /// Applying one request for longer than this is logged with the guilty phase. Default 100 ms (etcd).
-    #[serde(with = "duration")]
     pub warning_apply_duration: Duration,
     /// A unary call that takes longer than this is logged. Default 300 ms (etcd).
-    #[serde(with = "duration")]
     pub warning_unary_request_duration: Duration,
 
     /// Never sync files: a power cut loses acknowledged writes. For tests only. Default false (etcd).
     pub unsafe_no_fsync: bool,
+
+    /// The continuous archive.
+    pub archive: archive::Settings,
+    /// Tokens and password hashes.
+    pub auth: auth::Settings,
+    /// Scheduled backups.
+    pub backup: backup::Settings,
+    /// Membership changes and the checks between members.
+    pub cluster: cluster::Settings,
+    /// Tells the way back which settings etcd needs in place of this member's.
+    pub etcd_settings: Option<etcd_settings::SettingsSource>,
+    /// The gateway, CORS, profiles and traces.
+    pub http: http::Settings,
 }
 
 /// Whether a first start founds the cluster or joins one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ClusterState {
     /// Every member of the initial cluster starts empty.
     #[default]
@@ -142,21 +151,19 @@ pub enum ClusterState {
 }
 
 /// Compaction by the server itself (etcd: `server/etcdserver/api/v3compactor`).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum AutoCompaction {
     /// Nobody compacts but clients.
     #[default]
     Off,
     /// Keep the history of this span of time.
-    Periodic(#[serde(with = "duration")] Duration),
+    Periodic(Duration),
     /// Keep this many revisions.
     Revision(i64),
 }
 
 /// How much `/metrics` tells.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum MetricsLevel {
     /// Counters and gauges.
     #[default]
@@ -189,7 +196,7 @@ impl Default for Config {
             snapshot_count: 10_000,
             snapshot_catchup_entries: 5_000,
             log_retained_bytes_max: 32 << 20,
-            log_segment_bytes: log::Config::default().segment_bytes,
+            log_segment_bytes: LOG_SEGMENT_BYTES_DEFAULT,
             limits: Limits::default(),
             quota_backend_bytes: 0,
             auto_compaction: AutoCompaction::Off,
@@ -199,6 +206,8 @@ impl Default for Config {
             watch_progress_notify_interval: Duration::from_secs(600),
             grpc_keepalive_interval: Duration::from_secs(2 * 60 * 60),
             grpc_keepalive_timeout: Duration::from_secs(20),
+            grpc_keepalive_min_time: Duration::ZERO,
+            host_whitelist: Vec::new(),
             socket_reuse_port: false,
             client_tls: Tls::default(),
             peer_tls: Tls::default(),
@@ -206,6 +215,12 @@ impl Default for Config {
             warning_apply_duration: Duration::from_millis(100),
             warning_unary_request_duration: Duration::from_millis(300),
             unsafe_no_fsync: false,
+            archive: archive::Settings::default(),
+            auth: auth::Settings::default(),
+            backup: backup::Settings::default(),
+            cluster: cluster::Settings::default(),
+            etcd_settings: None,
+            http: http::Settings::default(),
         }
     }
 }
@@ -227,12 +242,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn defaults_are_valid_and_survive_a_round_trip() {
+    fn defaults_are_valid() {
         let config = Config::default();
         config.validate().unwrap();
         config.validate_bootstrap().unwrap();
-        let text = serde_json::to_string(&config).unwrap();
-        assert_eq!(serde_json::from_str::<Config>(&text).unwrap(), config);
     }
 
     #[test]

@@ -16,7 +16,8 @@ mod server;
 mod watch;
 
 pub use disk::Disk;
-pub use grpc::{Grpc, METHODS, Method, MethodMetrics, Shape};
+pub(crate) use grpc::{Grpc, MethodMetrics, Shape};
+pub use grpc::{METHODS, Method};
 pub use lease::Lease;
 pub use mvcc::Mvcc;
 pub use network::Network;

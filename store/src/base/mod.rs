@@ -10,6 +10,6 @@ pub(crate) mod model_check;
 pub mod net;
 pub mod planted;
 pub(crate) mod record;
-pub(crate) mod shell;
+pub mod shell;
 pub mod simulated;
-pub(crate) mod time;
+pub mod time;

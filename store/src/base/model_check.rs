@@ -5,7 +5,7 @@ use std::hash::Hash;
 
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
 
-use crate::base::planted::{self, AnyBug};
+use crate::base::planted::{self, Bug};
 
 /// A state of a model. Its transitions call the product's rules.
 pub(crate) trait Machine: Clone + Debug + Hash + PartialEq + Send + Sync + 'static {
@@ -26,7 +26,7 @@ pub(crate) trait Machine: Clone + Debug + Hash + PartialEq + Send + Sync + 'stat
 
 struct Planted<M> {
     start: M,
-    bug: Option<AnyBug>,
+    bug: Option<Bug>,
 }
 
 fn always<M: Machine, const N: usize>() -> Option<Property<Planted<M>>> {
@@ -47,12 +47,12 @@ impl<M: Machine> Model for Planted<M> {
 
     fn actions(&self, state: &M, actions: &mut Vec<M::Action>) {
         // The checker has its own thread.
-        planted::any_on_this_thread(self.bug);
+        planted::on_this_thread(self.bug);
         actions.extend(state.actions());
     }
 
     fn next_state(&self, state: &M, action: M::Action) -> Option<M> {
-        planted::any_on_this_thread(self.bug);
+        planted::on_this_thread(self.bug);
         state.clone().after(action)
     }
 
@@ -68,17 +68,17 @@ impl<M: Machine> Model for Planted<M> {
 }
 
 /// The properties that a state was found for, each with the actions that lead there.
-fn search<M: Machine>(start: M, bug: Option<AnyBug>) -> Vec<(&'static str, Vec<M::Action>)> {
+fn search<M: Machine>(start: M, bug: Option<Bug>) -> Vec<(&'static str, Vec<M::Action>)> {
     let checker = Planted { start, bug }.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     println!("model with bug {bug:?}: {} states", checker.unique_state_count());
     let found = checker.discoveries().into_iter().map(|(name, path)| (name, path.into_actions())).collect();
-    planted::any_on_this_thread(None);
+    planted::on_this_thread(None);
     found
 }
 
 /// No reachable state violates a property.
 #[track_caller]
-pub(crate) fn assert_safe<M: Machine>(start: M, bug: Option<AnyBug>) -> Vec<&'static str> {
+pub(crate) fn assert_safe<M: Machine>(start: M, bug: Option<Bug>) -> Vec<&'static str> {
     let found = search(start, bug);
     let violations: Vec<_> = found.iter().filter(|(name, _)| M::ALWAYS.contains(name)).collect();
     assert!(violations.is_empty(), "with bug {bug:?}: {violations:?}");
@@ -94,8 +94,7 @@ pub(crate) fn assert_holds<M: Machine>(start: M) {
 
 /// With `bug`, some state violates `property`.
 #[track_caller]
-pub(crate) fn assert_finds<M: Machine>(start: M, bug: impl Into<AnyBug>, property: &str) {
-    let bug = bug.into();
+pub(crate) fn assert_finds<M: Machine>(start: M, bug: Bug, property: &str) {
     let found = search(start, Some(bug));
     assert!(found.iter().any(|(name, _)| *name == property), "{bug:?} does not violate {property:?}: {found:?}");
 }

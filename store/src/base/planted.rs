@@ -5,7 +5,7 @@
 //!
 //! A process is given its bug by [`from_environment`]; a simulated cluster by [`on_this_thread`], which others do not see.
 
-/// A bug.
+/// A bug. The first go by their numbers in the catalogue, and the others by a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
     /// M-01: the log is written and never synced.
@@ -34,12 +34,6 @@ pub enum Bug {
     CompactedTooFar,
     /// M-19: the events of a revision are delivered one by one.
     RevisionSplit,
-}
-
-/// A bug that goes by a name and not by a number of the catalogue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum NamedBug {
     /// stale-read-ack: a ReadIndex round accepts the acknowledgement of an earlier round.
     StaleReadAck,
     /// backup-without-hold: a compaction drops files that an open snapshot, such as a backup's, has yet to read.
@@ -102,74 +96,9 @@ pub enum NamedBug {
     AppendsAtPeersPace,
 }
 
-impl NamedBug {
-    /// All of them, by their names.
-    pub const ALL: &[(&str, NamedBug)] = &[
-        ("stale-read-ack", NamedBug::StaleReadAck),
-        ("backup-without-hold", NamedBug::BackupWithoutHold),
-        ("learner-counted", NamedBug::LearnerCounted),
-        ("auth-not-reloaded", NamedBug::AuthNotReloaded),
-        ("leases-age-unserved", NamedBug::LeasesAgeUnserved),
-        ("sick-leader-stays", NamedBug::SickLeaderStays),
-        ("one-disk-alarms", NamedBug::OneDiskAlarms),
-        ("resend-unproven", NamedBug::ResendUnproven),
-        ("resend-unbound", NamedBug::ResendUnbound),
-        ("resend-over-snapshot", NamedBug::ResendOverSnapshot),
-        ("request-id-forgotten", NamedBug::RequestIdForgotten),
-        ("lone-witness", NamedBug::LoneWitness),
-        ("stop-without-drain", NamedBug::StopWithoutDrain),
-        ("priority-without-delay", NamedBug::PriorityWithoutDelay),
-        ("append-out-of-order", NamedBug::AppendOutOfOrder),
-        ("resend-out-of-order", NamedBug::ResendOutOfOrder),
-        ("only-last-batch-remembered", NamedBug::OnlyLastBatchRemembered),
-        ("archive-skips-entry", NamedBug::ArchiveSkipsEntry),
-        ("restore-whole-batch", NamedBug::RestoreWholeBatch),
-        ("refusal-means-unsent", NamedBug::RefusalMeansUnsent),
-        ("batch-applied-again", NamedBug::BatchAppliedAgain),
-        ("restart-checkpoints-leases", NamedBug::RestartCheckpointsLeases),
-        ("renewal-keeps-checkpoint", NamedBug::RenewalKeepsCheckpoint),
-        ("priority-ignores-links", NamedBug::PriorityIgnoresLinks),
-        ("bump-overtakes-clock", NamedBug::BumpOvertakesClock),
-        ("archive-trusts-itself", NamedBug::ArchiveTrustsItself),
-        ("time-orders-files", NamedBug::TimeOrdersFiles),
-        ("copy-continues-timeline", NamedBug::CopyContinuesTimeline),
-        ("version-not-counted", NamedBug::VersionNotCounted),
-        ("appends-at-peers-pace", NamedBug::AppendsAtPeersPace),
-    ];
-}
-
-/// A bug of either kind.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AnyBug {
-    /// One of the catalogue.
-    Numbered(Bug),
-    /// One with a name.
-    Named(NamedBug),
-}
-
-impl AnyBug {
-    /// All bugs, with what switches each on.
-    pub fn all() -> impl Iterator<Item = (&'static str, AnyBug)> {
-        let numbered = Bug::ALL.into_iter().map(|(name, bug)| (name, bug.into()));
-        numbered.chain(NamedBug::ALL.iter().map(|&(name, bug)| (name, bug.into())))
-    }
-}
-
-impl From<Bug> for AnyBug {
-    fn from(bug: Bug) -> AnyBug {
-        AnyBug::Numbered(bug)
-    }
-}
-
-impl From<NamedBug> for AnyBug {
-    fn from(bug: NamedBug) -> AnyBug {
-        AnyBug::Named(bug)
-    }
-}
-
 impl Bug {
-    /// All of them, by their numbers in the catalogue.
-    pub const ALL: [(&str, Bug); 13] = [
+    /// All of them, with what switches each on.
+    pub const ALL: &[(&str, Bug)] = &[
         ("M-01", Bug::SyncSkipped),
         ("M-02", Bug::SyncErrorIgnored),
         ("M-03", Bug::ReadUnconfirmed),
@@ -183,38 +112,68 @@ impl Bug {
         ("M-17", Bug::AppendAssumed),
         ("M-18", Bug::CompactedTooFar),
         ("M-19", Bug::RevisionSplit),
+        ("stale-read-ack", Bug::StaleReadAck),
+        ("backup-without-hold", Bug::BackupWithoutHold),
+        ("learner-counted", Bug::LearnerCounted),
+        ("auth-not-reloaded", Bug::AuthNotReloaded),
+        ("leases-age-unserved", Bug::LeasesAgeUnserved),
+        ("sick-leader-stays", Bug::SickLeaderStays),
+        ("one-disk-alarms", Bug::OneDiskAlarms),
+        ("resend-unproven", Bug::ResendUnproven),
+        ("resend-unbound", Bug::ResendUnbound),
+        ("resend-over-snapshot", Bug::ResendOverSnapshot),
+        ("request-id-forgotten", Bug::RequestIdForgotten),
+        ("lone-witness", Bug::LoneWitness),
+        ("stop-without-drain", Bug::StopWithoutDrain),
+        ("priority-without-delay", Bug::PriorityWithoutDelay),
+        ("append-out-of-order", Bug::AppendOutOfOrder),
+        ("resend-out-of-order", Bug::ResendOutOfOrder),
+        ("only-last-batch-remembered", Bug::OnlyLastBatchRemembered),
+        ("archive-skips-entry", Bug::ArchiveSkipsEntry),
+        ("restore-whole-batch", Bug::RestoreWholeBatch),
+        ("refusal-means-unsent", Bug::RefusalMeansUnsent),
+        ("batch-applied-again", Bug::BatchAppliedAgain),
+        ("restart-checkpoints-leases", Bug::RestartCheckpointsLeases),
+        ("renewal-keeps-checkpoint", Bug::RenewalKeepsCheckpoint),
+        ("priority-ignores-links", Bug::PriorityIgnoresLinks),
+        ("bump-overtakes-clock", Bug::BumpOvertakesClock),
+        ("archive-trusts-itself", Bug::ArchiveTrustsItself),
+        ("time-orders-files", Bug::TimeOrdersFiles),
+        ("copy-continues-timeline", Bug::CopyContinuesTimeline),
+        ("version-not-counted", Bug::VersionNotCounted),
+        ("appends-at-peers-pace", Bug::AppendsAtPeersPace),
     ];
 }
 
 #[cfg(not(feature = "planted"))]
-pub(crate) const fn is(_: impl Into<AnyBug> + Copy) -> bool {
+pub(crate) const fn is(_: Bug) -> bool {
     false
 }
 
 #[cfg(feature = "planted")]
 pub(crate) use on::is;
 #[cfg(feature = "planted")]
-pub use on::{ENVIRONMENT, Unknown, any_on_this_thread, from_environment, on_this_thread};
+pub use on::{Unknown, from_environment, on_this_thread};
 
 #[cfg(feature = "planted")]
 mod on {
     use std::cell::Cell;
     use std::sync::OnceLock;
 
-    use crate::base::planted::{AnyBug, Bug};
+    use crate::base::planted::Bug;
 
-    /// The variable with the number of the bug of a process.
-    pub const ENVIRONMENT: &str = "FAIRLEAD_PLANTED";
+    /// The variable with the number or name of the bug of a process.
+    pub(crate) const ENVIRONMENT: &str = "FAIRLEAD_PLANTED";
 
-    static OF_PROCESS: OnceLock<AnyBug> = OnceLock::new();
+    static OF_PROCESS: OnceLock<Bug> = OnceLock::new();
 
     thread_local! {
-        static OF_THREAD: Cell<Option<AnyBug>> = const { Cell::new(None) };
+        static OF_THREAD: Cell<Option<Bug>> = const { Cell::new(None) };
     }
 
     /// The environment names a bug that there is not.
     #[derive(Debug, thiserror::Error)]
-    #[error("{ENVIRONMENT}: unknown planted bug {0:?}; known bugs are {names:?}", names = AnyBug::all().map(|(name, _)| name).collect::<Vec<_>>())]
+    #[error("{ENVIRONMENT}: unknown planted bug {0:?}; known bugs are {names:?}", names = Bug::ALL.iter().copied().map(|(name, _)| name).collect::<Vec<_>>())]
     pub struct Unknown(String);
 
     /// Switches on the bug that the environment names, for the whole process and for good; which.
@@ -223,24 +182,18 @@ mod on {
     /// [`Unknown`].
     pub fn from_environment() -> Result<Option<&'static str>, Unknown> {
         let Ok(wanted) = std::env::var(ENVIRONMENT) else { return Ok(None) };
-        let (name, bug) = AnyBug::all().find(|(name, _)| *name == wanted).ok_or(Unknown(wanted))?;
+        let (name, bug) = Bug::ALL.iter().copied().find(|(name, _)| *name == wanted).ok_or(Unknown(wanted))?;
         OF_PROCESS.get_or_init(|| bug);
         Ok(Some(name))
     }
 
     /// Switches on a bug for what runs on this thread, or none.
     pub fn on_this_thread(bug: Option<Bug>) {
-        any_on_this_thread(bug.map(AnyBug::from));
-    }
-
-    /// As [`on_this_thread`], for a bug of either kind.
-    pub fn any_on_this_thread(bug: Option<AnyBug>) {
         OF_THREAD.set(bug);
     }
 
     /// Whether this bug is switched on here.
-    pub(crate) fn is(bug: impl Into<AnyBug>) -> bool {
-        let bug = bug.into();
+    pub(crate) fn is(bug: Bug) -> bool {
         OF_THREAD.get() == Some(bug) || OF_PROCESS.get() == Some(&bug)
     }
 }

@@ -15,13 +15,14 @@ use bytes::Bytes;
 use crate::base::config::Config;
 use crate::offline::backup;
 use crate::offline::migration::{self, Digest, Progress};
-use crate::raft::{self, OpenEngine};
+use crate::raft;
 use crate::state::apply::requests;
 use crate::state::data_dir::{self, DataDir};
 use crate::state::jump::{Mark, REVISION_MAX};
 use crate::state::member::version;
 use crate::state::snapshot_file::{self, Scope, Summary};
 use crate::state::{auth, mvcc};
+use crate::storage::engine::open::OpenEngine;
 use crate::storage::engine::{self, Batch, Engine, Family, rocks, schema};
 use crate::storage::log::{self, Log, LogId, RealDisk};
 use crate::storage::meta;
@@ -116,19 +117,11 @@ enum Form {
 }
 
 /// Fills the data directory that `config` names (`data_dir`, `name`, `initial_cluster`, token) from the file at `snapshot`.
-/// Blocks.
+/// Blocks. The summary describes the file, so its revision is the one before a bump.
 ///
 /// # Errors
 /// [`Error`]; no directory is left behind.
-pub fn restore(snapshot: &Path, config: &Config, engine: OpenEngine) -> Result<Summary, Error> {
-    restore_with(snapshot, config, engine, Options::default())
-}
-
-/// Like [`restore`], with `options`. The summary describes the file, so its revision is the one before a bump.
-///
-/// # Errors
-/// As [`restore`].
-pub fn restore_with(snapshot: &Path, config: &Config, engine: OpenEngine, options: Options) -> Result<Summary, Error> {
+pub fn restore(snapshot: &Path, config: &Config, engine: OpenEngine, options: Options) -> Result<Summary, Error> {
     if config.initial_cluster.peer_urls(&config.name).is_none() {
         return Err(Error::NotNamed(config.name.clone()));
     }
@@ -164,7 +157,11 @@ pub fn restore_with(snapshot: &Path, config: &Config, engine: OpenEngine, option
 ///
 /// # Errors
 /// If the directory cannot be read or written.
-pub fn set_root_password(data_dir: &Path, password: &str, settings: &auth::Settings) -> Result<(), Error> {
+pub fn set_root_password(
+    data_dir: &Path,
+    password: &str,
+    settings: &crate::base::config::auth::Settings,
+) -> Result<(), Error> {
     let engine = raft::open_state(&data_dir.join("member/state"), engine())?;
     let batch = auth::with_root_password(&*engine.snapshot(), password, settings)
         .map_err(|reason| engine::Error::Io { operation: "change of root's password", reason })?;

@@ -55,12 +55,8 @@ impl Case {
         self.restored = Arc::new(MemEngine::new());
         let engine = self.restored.clone();
         let open: OpenEngine = Arc::new(move |_| Ok(engine.clone() as Arc<dyn Engine>));
-        let restored = restore_with(
-            &self.backup,
-            &self.config,
-            open,
-            Options { bump_revision, skip_hash_check, ..Options::default() },
-        );
+        let restored =
+            restore(&self.backup, &self.config, open, Options { bump_revision, skip_hash_check, ..Options::default() });
         restored.map(drop).map_err(|error| format!("{error}: {error:?}"))
     }
 }

@@ -14,8 +14,8 @@ use super::leadership::Leadership;
 use super::storage::lineage::Lineage;
 use super::storage::state_dir::StateDir;
 use super::storage::{Replica, lineage};
-use crate::state::apply::decode_header;
 use crate::state::apply::stamp::Stamp;
+use crate::state::command::decode_header;
 use crate::storage::log::{self, Entry, Log, LogId};
 use crate::storage::meta;
 

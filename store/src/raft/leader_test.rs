@@ -114,7 +114,8 @@ async fn a_batch_whose_entry_came_in_a_snapshot_does_not_hold_up_those_behind_it
     fairlead_task::spawn(Listener::Tcp(socket).serve(ForwardServer::new(proposals.clone()), &over));
     let (stop, mut seen) = (CancellationToken::new(), proposals.0.subscribe());
     let shutdown = stop.clone();
-    let member = fairlead_task::spawn(async move { Store::build(config).await?.run(shutdown).await });
+    let member =
+        fairlead_task::spawn(async move { Store::build(config, crate::Seams::real()).await?.run(shutdown).await });
 
     let Storage { folder: _kept, mut machine, state, metrics, log } = ahead(membership(&ids)).await;
     let cluster = cluster_id(&ids.iter().map(|(_, id, _)| *id).collect::<Vec<_>>());

@@ -26,10 +26,11 @@ mod leader_test;
 #[cfg(test)]
 mod peer_test;
 
-pub use base::consensus::{Consensus, LeaseTime, MemberId, RaftStatus, Unserved};
+#[cfg(test)]
+pub(crate) use base::consensus::LeaseTime;
+pub(crate) use base::consensus::{Consensus, MemberId, RaftStatus};
 pub use base::error::Error;
-pub(crate) use base::replicate::{CommandsOnly, Replicate};
-pub use base::trace::{Spent, Trace};
+pub(crate) use base::trace::{Spent, Trace};
 pub(crate) use base::wire;
 pub(crate) use feed::{Feed, History};
 pub(crate) use membership::join::has_peer;
@@ -37,12 +38,12 @@ pub(crate) use membership::join::join;
 pub(crate) use node::past::Jumped;
 pub use node::{Handle, Node};
 pub(crate) use peers::{CLUSTER_ID_HEADER, Dials, MEMBERS_PATH, put_version};
-pub use peers::{Dial, Failure, InProcess, Way};
-pub(crate) use start::start_with;
-pub use start::{Membership, Opened, Outside, Rooms, Running, open, open_state, restored_membership, start};
+pub(crate) use peers::{Dial, Way};
+pub(crate) use start::start;
+pub(crate) use start::{Membership, Outside, Rooms, restored_membership};
+pub use start::{Opened, Running, open, open_state};
 pub(crate) use storage::lineage::Lineage;
-pub use storage::snapshot::Exporter;
-pub use storage::state_dir::OpenEngine;
+pub(crate) use storage::snapshot::Exporter;
 pub(crate) use storage::state_dir::parse as parse_generation;
 pub use storage::watchdog::End;
 pub(crate) use storage::{offline, seed};

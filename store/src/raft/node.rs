@@ -11,8 +11,7 @@ use http::HeaderMap;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::watch;
 
-use super::base::consensus::{Consensus, LeaseTime, MemberId, RaftStatus, Unserved};
-use super::base::replicate::Replicate;
+use super::base::consensus::{Consensus, LeaseTime, MemberId, RaftStatus};
 use super::base::trace::Trace;
 use super::leadership::{Leadership, transfer};
 use super::leases::Leases;
@@ -25,7 +24,10 @@ use super::reads::Reads;
 use super::storage::Replica;
 use super::storage::receiving::Inbox;
 use super::writes::Writes;
-use crate::state::apply::{Applied, Command, Proposal, Reply};
+use crate::state::apply::{Proposal, Reply};
+use crate::state::command::Command;
+use crate::state::command::Unserved;
+use crate::state::command::{Outcome, Refusal};
 use crate::state::lease;
 use crate::state::member::Step;
 use crate::state::member::rules::Links;
@@ -68,7 +70,7 @@ impl Node {
     }
 
     /// Why the member had to end, if it had to.
-    pub fn fatal_reason(&self) -> Option<String> {
+    pub(crate) fn fatal_reason(&self) -> Option<String> {
         self.replica.fatal.lock().expect("no holder panics").clone()
     }
 
@@ -191,7 +193,7 @@ impl std::ops::Deref for Handle {
 }
 
 #[tonic::async_trait]
-impl Replicate for Handle {
+impl Consensus for Handle {
     async fn replicate(&self, proposal: Proposal, trace: &Trace) -> Result<Reply, Unserved> {
         // A restored member ends if the old cluster calls before it has published itself.
         if !matches!(proposal, Proposal::Command(Command::MemberPublish { .. })) {
@@ -203,21 +205,9 @@ impl Replicate for Handle {
     fn cluster_version(&self) -> u32 {
         self.replica.cluster_version()
     }
-}
 
-#[tonic::async_trait]
-impl Consensus for Handle {
     fn is_handing_over(&self) -> bool {
         self.leadership.is_handing_over()
-    }
-
-    async fn propose(&self, command: Command) -> Result<Applied, Unserved> {
-        self.propose_traced(command, &Trace::default()).await
-    }
-
-    async fn propose_traced(&self, command: Command, trace: &Trace) -> Result<Applied, Unserved> {
-        let reply = self.replicate(self.writes.admit(command)?, trace).await?;
-        reply.into_applied().ok_or(Unserved::Timeout)
     }
 
     async fn read_barrier(&self) -> Result<(), Unserved> {
@@ -269,7 +259,7 @@ impl lease::Leadership for Handle {
         self.leases.confirm(term).await
     }
 
-    async fn propose(&self, command: Command) -> Result<Applied, Unserved> {
+    async fn propose(&self, command: Command) -> Result<Result<Outcome, Refusal>, Unserved> {
         self.leases.propose(command).await
     }
 

@@ -221,7 +221,8 @@ impl Scene {
         };
         let stop = CancellationToken::new();
         let shutdown = stop.clone();
-        let member = fairlead_task::spawn(async move { Store::build(config).await?.run(shutdown).await });
+        let member =
+            fairlead_task::spawn(async move { Store::build(config, crate::Seams::real()).await?.run(shutdown).await });
         Scene { peers, url: own[0].to_string(), stop, member, _ends: (folder, over.drop_guard()) }
     }
 

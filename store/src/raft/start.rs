@@ -19,7 +19,7 @@ use super::leases::Leases;
 use super::membership::admission::Admission;
 use super::membership::reconfigure::{self, Reconfiguration};
 use super::node::{Handle, Node};
-use super::peers::{self, Dial, Dials, Factory, Identity, Incarnations, Peers};
+use super::peers::{self, Dials, Factory, Identity, Incarnations, Peers};
 use super::reads::{self, Reads};
 use super::service::server;
 use super::storage::answers::Answers;
@@ -69,7 +69,7 @@ pub struct Opened {
 /// # Errors
 /// [`Error`].
 #[fairlead_task::compiled_once]
-pub async fn open(log: Log, state: PathBuf, engine: super::storage::state_dir::OpenEngine) -> Result<Opened, Error> {
+pub async fn open(log: Log, state: PathBuf, engine: crate::storage::engine::open::OpenEngine) -> Result<Opened, Error> {
     let opened = simulated::blocking(move || StateDir::open(&state, engine)).await;
     let state = opened.map_err(|error| Error::State(error.to_string()))?;
     let state = state.map_err(|error| Error::State(with_cause(&error)))?;
@@ -86,7 +86,7 @@ pub async fn open(log: Log, state: PathBuf, engine: super::storage::state_dir::O
 /// [`Error::State`].
 pub fn open_state(
     folder: &std::path::Path,
-    engine: super::storage::state_dir::OpenEngine,
+    engine: crate::storage::engine::open::OpenEngine,
 ) -> Result<Arc<dyn crate::storage::engine::Engine>, Error> {
     let state = StateDir::open(folder, engine).map_err(|error| Error::State(with_cause(&error)))?;
     Ok(state.engine())
@@ -94,7 +94,7 @@ pub fn open_state(
 
 /// The membership record of a restored state that ends at `index`: as if an entry of term 0 had set it there.
 #[must_use]
-pub fn restored_membership(index: u64, members: Vec<(u64, Vec<String>)>) -> bytes::Bytes {
+pub(crate) fn restored_membership(index: u64, members: Vec<(u64, Vec<String>)>) -> bytes::Bytes {
     let nodes: BTreeMap<u64, Peer> = members.into_iter().map(|(id, urls)| (id, Peer { urls })).collect();
     let voters = nodes.keys().copied().collect();
     let membership = super::base::types::Membership::new(vec![voters], nodes).expect("every voter has a node");
@@ -141,7 +141,7 @@ pub struct Membership {
 }
 
 /// The rooms that raft drives.
-pub struct Rooms {
+pub(crate) struct Rooms {
     /// Reads, and the counters that an install replaces.
     pub mvcc: Mvcc,
     /// The single writer's half.
@@ -152,12 +152,16 @@ pub struct Rooms {
     pub hub: Hub,
     /// All families.
     pub metrics: Metrics,
+    /// Users and roles, which apply keeps.
+    pub auth: Auth,
+    /// What is kept free of the disk.
+    pub reserve: Reserve,
 }
 
 /// What a member is given of the world.
-pub struct Outside {
+pub(crate) struct Outside {
     /// Calls other members.
-    pub dial: Dial,
+    pub dials: Dials,
     /// A number of this run of the member.
     pub boot: u64,
     /// Called when the member must not live on.
@@ -173,11 +177,8 @@ pub struct Running {
     log: Log,
 }
 
-/// Starts openraft and the tasks around it.
-///
-/// # Errors
-/// [`Error`].
-pub async fn start(
+/// Starts openraft and the tasks around it. The member serves no client until `Node::settle` is called.
+pub(crate) async fn start(
     config: &Config,
     membership: &Membership,
     opened: Opened,
@@ -185,24 +186,8 @@ pub async fn start(
     outside: Outside,
     shutdown: CancellationToken,
 ) -> Result<Running, Error> {
-    let dials = Dials::of(&outside.dial);
-    let rooms = (rooms, Auth::default(), Reserve::new(&config.data_dir, 0));
-    let running = start_with(config, membership, opened, rooms, (outside, dials), shutdown).await?;
-    running.handle.settle();
-    Ok(running)
-}
-
-/// As [`start`], with the auth state that apply keeps, the disk's reserve, and separate connections for streams.
-/// The member serves no client until `Node::settle` is called.
-pub(crate) async fn start_with(
-    config: &Config,
-    membership: &Membership,
-    opened: Opened,
-    (rooms, auth, reserve): (Rooms, Auth, Reserve),
-    (outside, dials): (Outside, Dials),
-    shutdown: CancellationToken,
-) -> Result<Running, Error> {
-    let Outside { dial, boot, end } = outside;
+    let Outside { dials, boot, end } = outside;
+    let Rooms { mvcc, writer, tables, hub, metrics, auth, reserve } = rooms;
     let timing = Timing::new(config);
     let raft_config = Arc::new(openraft_config(config, timing).map_err(Error::Timing)?);
     let Membership { cluster, member, incarnation, .. } = *membership;
@@ -214,9 +199,9 @@ pub(crate) async fn start_with(
     observed.committing(opened.log.state().committed.map(super::storage::log_store::from_log));
     let names: BTreeMap<u64, String> =
         crate::state::data_dir::initial_ids(config).into_iter().map(|(name, id, _)| (id, name)).collect();
-    let Rooms { mvcc, writer, tables, hub, metrics } = rooms;
     let contacts = peers::Contacts::new(member, metrics.network.clone());
-    let peers = Peers::new(identity, incarnations.clone(), dial, contacts, MESSAGE_BYTES_MAX).with_dials(dials);
+    let peers =
+        Peers::new(identity, incarnations.clone(), dials.unary(), contacts, MESSAGE_BYTES_MAX).with_dials(dials);
 
     let published = {
         let incarnations = incarnations.clone();
@@ -356,7 +341,7 @@ fn assemble(
 impl Running {
     /// Makes snapshots of this member's state for clients.
     #[must_use]
-    pub fn exporter(&self) -> Exporter {
+    pub(crate) fn exporter(&self) -> Exporter {
         self.exporter.clone()
     }
 
@@ -372,7 +357,7 @@ impl Running {
 
     /// The peer services, for the peer listener.
     #[must_use]
-    pub fn peer_routes(&self, _config: &Config) -> tonic::service::Routes {
+    pub(crate) fn peer_routes(&self, _config: &Config) -> tonic::service::Routes {
         server::services(Arc::clone(&self.handle.0), MESSAGE_BYTES_MAX)
     }
 
@@ -414,7 +399,7 @@ impl Running {
     }
 
     /// Hands over leadership, ends openraft and the log. Call before cancelling the token of `start`.
-    pub async fn step_down(&self) {
+    pub(crate) async fn step_down(&self) {
         transfer::step_down(&self.handle.leadership, STEP_DOWN_MAX).await;
     }
 

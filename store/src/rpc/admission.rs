@@ -13,7 +13,9 @@ use tonic::Status;
 
 use super::Context;
 use super::status::{NO_SPACE, REQUEST_TOO_LARGE};
-use crate::state::apply::Command;
+use crate::raft::Trace;
+use crate::state::apply::Proposal;
+use crate::state::command::Command;
 
 /// The longest command that fits in the proposer's queue of 64 MiB, whatever `--max-request-bytes` is.
 const COMMAND_BYTES_MAX: usize = (64 << 20) - 5;
@@ -22,7 +24,7 @@ const COMMAND_BYTES_MAX: usize = (64 << 20) - 5;
 ///
 /// # Errors
 /// NoSpace where the quota, the disk or an alarm forbids it.
-pub async fn growth(ctx: &Context, cost: i64) -> Result<(), Status> {
+pub(crate) async fn growth(ctx: &Context, cost: i64) -> Result<(), Status> {
     if cost == 0 {
         return Ok(());
     }
@@ -62,7 +64,7 @@ async fn raise_no_space(ctx: &Context) {
     }
     let Ok(_raising) = ctx.raising_no_space().try_lock() else { return };
     let request = pb::AlarmRequest { member_id, action: AlarmAction::Activate as i32, alarm: alarm as i32 };
-    match ctx.consensus.propose(Command::Alarm(request)).await {
+    match ctx.consensus.replicate(Proposal::Command(Command::Alarm(request)), &Trace::default()).await {
         Ok(_) => tracing::warn!(
             member = format_args!("{member_id:x}"),
             size = ctx.mvcc.sizes().total,

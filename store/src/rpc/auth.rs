@@ -25,14 +25,14 @@ type Header = Option<pb::ResponseHeader>;
 
 /// The service.
 #[derive(Clone)]
-pub struct AuthService {
+pub(crate) struct AuthService {
     ctx: Context,
 }
 
 impl AuthService {
     /// On `ctx`.
     #[must_use]
-    pub fn new(ctx: Context) -> AuthService {
+    pub(crate) fn new(ctx: Context) -> AuthService {
         AuthService { ctx }
     }
 
@@ -49,7 +49,7 @@ impl AuthService {
 
     /// Returns the response's header and the entry's index.
     async fn propose(&self, identity: Option<Identity>, operation: Operation) -> Result<(Header, u64), Status> {
-        if self.ctx.extras().node.is_none() {
+        if self.ctx.node.is_none() {
             return Err(Status::unimplemented("fairlead: auth needs a member that a Store has built"));
         }
         let name = match &operation {
@@ -83,12 +83,12 @@ impl AuthService {
         if !ctx.consensus.status().learner {
             ctx.consensus.read_barrier().await?;
         }
-        let (state, header) = (ctx.extras().auth.state(), Some(ctx.header(ctx.mvcc.revision())));
+        let (state, header) = (ctx.auth.state(), Some(ctx.header(ctx.mvcc.revision())));
         Ok(Response::new(read(request.into_inner(), &ctx.access()?, &state, header)?))
     }
 
     async fn login(&self, name: &str, password: &str) -> Result<pb::AuthenticateResponse, Status> {
-        let grant = self.ctx.extras().auth.authenticate(name, password.to_owned()).await.inspect_err(|error| {
+        let grant = self.ctx.auth.authenticate(name, password.to_owned()).await.inspect_err(|error| {
             if matches!(error, auth::Error::AuthFailed | auth::Error::NoPasswordUser) {
                 let user: String = name.chars().take(256).collect();
                 tracing::warn!(target: "auth", ?user, %error, "rejected a login");
@@ -105,7 +105,7 @@ impl AuthService {
     }
 
     async fn hashed(&self, password: String) -> Result<String, Status> {
-        Ok(STANDARD.encode(self.ctx.extras().auth.hash(password).await?))
+        Ok(STANDARD.encode(self.ctx.auth.hash(password).await?))
     }
 }
 

@@ -9,7 +9,7 @@ use crate::state::auth::Credentials;
 
 /// What the layer requires of a caller while auth is on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Rule {
+pub(crate) enum Rule {
     /// Nothing, and a token is not looked at.
     Public,
     /// The service decides, by the keys or names in the request.
@@ -23,7 +23,7 @@ pub(super) enum Rule {
     Backup,
 }
 
-pub(super) fn rule(service: &str, method: &str) -> Rule {
+pub(crate) fn rule(service: &str, method: &str) -> Rule {
     match (service, method) {
         ("grpc.health.v1.Health", "Check" | "Watch") | ("etcdserverpb.Auth", "Authenticate") => Rule::Public,
         ("etcdserverpb.KV", "Range" | "RangeStream" | "Put" | "DeleteRange" | "Txn")
@@ -41,7 +41,7 @@ pub(super) fn rule(service: &str, method: &str) -> Rule {
 }
 
 /// The check of one call.
-pub(super) struct Gate {
+pub(crate) struct Gate {
     ctx: Context,
     rule: Rule,
     credentials: Credentials,
@@ -51,16 +51,16 @@ pub(super) struct Gate {
 
 impl Gate {
     /// `None` if there is nothing to check or to wait for.
-    pub(super) fn of<B>(ctx: &Context, rule: Rule, request: &http::Request<B>) -> Option<Gate> {
+    pub(crate) fn of<B>(ctx: &Context, rule: Rule, request: &http::Request<B>) -> Option<Gate> {
         if rule == Rule::Public {
             return None;
         }
         let credentials = Credentials::of(request.headers(), request.extensions());
-        let is_ahead = ctx.extras().auth.is_ahead(&credentials, || ctx.consensus.status().applied_index);
+        let is_ahead = ctx.auth.is_ahead(&credentials, || ctx.consensus.status().applied_index);
         (is_ahead || rule != Rule::ByRequest).then(|| Gate { ctx: ctx.clone(), rule, credentials, is_ahead })
     }
 
-    pub(super) async fn pass(self) -> Result<(), Status> {
+    pub(crate) async fn pass(self) -> Result<(), Status> {
         if self.is_ahead || (self.rule == Rule::Backup && !self.ctx.has_served()) {
             self.ctx.joined().await?;
         }
@@ -74,7 +74,7 @@ impl Gate {
         if self.rule == Rule::Backup {
             self.ctx.confirm_state_is_whole().await?;
         }
-        let access = || self.ctx.extras().auth.access(&self.credentials);
+        let access = || self.ctx.auth.access(&self.credentials);
         match self.rule {
             Rule::Public | Rule::ByRequest => Ok(()),
             Rule::AnyUser => Ok(access()?.authenticated()?),

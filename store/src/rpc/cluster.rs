@@ -23,14 +23,14 @@ const PEER_URL_BYTES_MAX: usize = 1024;
 
 /// The service.
 #[derive(Clone)]
-pub struct ClusterService {
+pub(crate) struct ClusterService {
     ctx: Context,
 }
 
 impl ClusterService {
     /// On `ctx`.
     #[must_use]
-    pub fn new(ctx: Context) -> ClusterService {
+    pub(crate) fn new(ctx: Context) -> ClusterService {
         ClusterService { ctx }
     }
 

@@ -22,10 +22,10 @@ use super::joining::Hold;
 use super::leaderless::LeaderWait;
 use super::snapshot_stream::Snapshots;
 use super::status::STOPPED;
-use crate::Options;
+use crate::base::config::Config;
 use crate::base::metrics::Metrics;
 use crate::base::simulated;
-use crate::raft::{CommandsOnly, Consensus, Handle, Replicate};
+use crate::raft::{Consensus, Handle};
 use crate::state::alarm::Alarms;
 use crate::state::apply::Tables;
 use crate::state::auth::{self, Access, Auth, Credentials};
@@ -40,7 +40,7 @@ const RECOVERY_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// How large, how many, how long.
 #[derive(Clone, Debug)]
-pub struct Limits {
+pub(crate) struct Limits {
     /// Bytes of an encoded request (`--max-request-bytes`; etcd's default 1.5 MiB).
     pub request_bytes_max: usize,
     /// Operations of a transaction (`--max-txn-ops`; etcd's default 128).
@@ -71,25 +71,25 @@ impl Default for Limits {
 impl Limits {
     /// Bytes of a gRPC message from a client: etcd leaves 512 KiB of room above a request.
     #[must_use]
-    pub fn receive_bytes_max(&self) -> usize {
+    pub(crate) fn receive_bytes_max(&self) -> usize {
         self.request_bytes_max + 512 * 1024
     }
 
     /// The shortest TTL of a lease, in seconds: one and a half elections.
     #[must_use]
-    pub fn lease_ttl_min(&self) -> i64 {
+    pub(crate) fn lease_ttl_min(&self) -> i64 {
         i64::try_from(self.election_timeout.as_millis().saturating_mul(3).div_ceil(2000)).unwrap_or(i64::MAX)
     }
 
     /// etcd's budget for a request: 5 s for the disks and two elections.
     #[must_use]
-    pub fn request_timeout(&self) -> Duration {
+    pub(crate) fn request_timeout(&self) -> Duration {
         Duration::from_secs(5) + 2 * self.election_timeout
     }
 }
 
 /// This member's leases, as it has applied them.
-pub trait Leases: Send + Sync + 'static {
+pub(crate) trait Leases: Send + Sync + 'static {
     /// Their ids, by expiry.
     fn ids_by_expiry(&self) -> Vec<i64>;
 }
@@ -101,7 +101,13 @@ impl Leases for Tables {
 }
 
 /// What a [`Context`] is made of.
-pub struct Parts {
+pub(crate) struct Parts {
+    /// The member's settings.
+    pub config: Config,
+    /// Users, roles and tokens.
+    pub auth: Auth,
+    /// This member's Raft node. `None` in the services' unit tests, which change neither members nor users.
+    pub node: Option<Handle>,
     /// The replicated log.
     pub consensus: Arc<dyn Consensus>,
     /// The key space.
@@ -130,20 +136,8 @@ pub struct Parts {
     pub shutdown: CancellationToken,
 }
 
-/// What a member that [`Store`](crate::Store) has built adds to the [`Parts`].
-#[derive(Default)]
-pub(crate) struct Extras {
-    pub(crate) options: Options,
-    pub(crate) auth: Auth,
-    /// `None` in a context that was made from [`Parts`] alone: it changes neither members nor users.
-    pub(crate) node: Option<Handle>,
-    pub(crate) preparer: Arc<super::fence::prepare::Preparer>,
-}
-
 struct Shared {
     parts: Parts,
-    extras: Extras,
-    log: Box<dyn Replicate>,
     reads_large: Arc<Semaphore>,
     raising_no_space: Mutex<()>,
     tasks: TaskTracker,
@@ -159,7 +153,7 @@ struct Shared {
 
 /// The parts, shared. Cheap to clone.
 #[derive(Clone)]
-pub struct Context {
+pub(crate) struct Context {
     shared: Arc<Shared>,
     /// Of the call that this clone serves.
     caller: Credentials,
@@ -168,25 +162,15 @@ pub struct Context {
 impl Context {
     /// Shares `parts`.
     #[must_use]
-    pub fn new(parts: Parts) -> Context {
-        Context::with_extras(parts, Extras::default())
-    }
-
-    pub(crate) fn with_extras(parts: Parts, extras: Extras) -> Context {
+    pub(crate) fn new(parts: Parts) -> Context {
         let reads_large = Semaphore::new(parts.limits.reads_large_inflight_max);
         let (raising_no_space, tasks, held_until) = (Mutex::new(()), TaskTracker::new(), watch::Sender::new(None));
         let (ready, durations) = (CancellationToken::new(), Durations::new(&parts.metrics));
-        let log: Box<dyn Replicate> = match &extras.node {
-            Some(node) => Box::new(node.clone()),
-            None => Box::new(CommandsOnly(Arc::clone(&parts.consensus))),
-        };
-        let hold = Hold::new(extras.node.is_some());
+        let hold = Hold::new(parts.node.is_some());
         let (leader_wait, stopping) = (LeaderWait::new(parts.consensus.watch_leader()), Stopping::new(&parts.shutdown));
         Context {
             shared: Arc::new(Shared {
                 parts,
-                extras,
-                log,
                 reads_large: Arc::new(reads_large),
                 raising_no_space,
                 tasks,
@@ -209,7 +193,7 @@ impl Context {
 
     /// The same caller for a call that lasts. Its token is not looked at again, and its user's rights always are.
     pub(super) fn lasting(&self) -> Context {
-        self.with_caller(self.extras().auth.resolve(&self.caller))
+        self.with_caller(self.auth.resolve(&self.caller))
     }
 
     pub(super) fn with_caller(&self, caller: Credentials) -> Context {
@@ -236,8 +220,7 @@ impl Context {
 
     /// On a member that is still starting, catches up before auth is taken to be off.
     pub(super) async fn confirm_auth_state(&self) -> Result<(), Status> {
-        let Extras { auth, node, .. } = self.extras();
-        if node.is_some() && !auth.is_enabled() && !self.shared.ready.is_cancelled() {
+        if self.node.is_some() && !self.auth.is_enabled() && !self.shared.ready.is_cancelled() {
             self.consensus.read_barrier().await?;
         }
         Ok(())
@@ -247,7 +230,7 @@ impl Context {
     /// has, so that it can be backed up after a disaster.
     pub(crate) async fn confirm_state_is_whole(&self) -> Result<(), Status> {
         self.reads_released().await;
-        if self.extras().node.is_none() || self.shared.ready.is_cancelled() || self.has_served() {
+        if self.node.is_none() || self.shared.ready.is_cancelled() || self.has_served() {
             return Ok(());
         }
         Err(Status::unavailable("fairlead: this member has not caught up with its cluster yet"))
@@ -273,7 +256,7 @@ impl Context {
 
     /// What the caller may do now.
     pub(super) fn access(&self) -> Result<Access, auth::Error> {
-        self.extras().auth.access(&self.caller)
+        self.auth.access(&self.caller)
     }
 
     /// As [`read`](Context::read), with the caller's permissions. They are taken after the view, so they are not older.
@@ -304,25 +287,17 @@ impl Context {
         self.shared.ready.clone().cancelled_owned()
     }
 
-    pub(crate) fn extras(&self) -> &Extras {
-        &self.shared.extras
-    }
-
-    pub(crate) fn log(&self) -> &dyn Replicate {
-        &*self.shared.log
-    }
-
     pub(super) fn durations(&self) -> &Durations {
         &self.shared.durations
     }
 
     /// Holds serializable reads from now on, until this member has [`recovered`](Context::recovered) or five seconds have passed.
-    pub fn hold_reads(&self) {
+    pub(crate) fn hold_reads(&self) {
         self.shared.held_until.send_replace(Some(Instant::now() + RECOVERY_WAIT_MAX));
     }
 
     /// This member has applied all that was committed before it started.
-    pub fn recovered(&self) {
+    pub(crate) fn recovered(&self) {
         self.shared.held_until.send_replace(None);
         self.shared.ready.cancel();
     }
@@ -343,7 +318,7 @@ impl Context {
     ///
     /// # Cancel safety
     /// A dropped large read runs to its end and its answer is lost.
-    pub async fn read<T: Send + 'static>(
+    pub(crate) async fn read<T: Send + 'static>(
         &self,
         large: bool,
         f: impl FnOnce(&View<'_>) -> T + Send + 'static,
@@ -363,13 +338,13 @@ impl Context {
 
     /// An id for a lease whose client leaves the choice: positive, as etcd's are.
     #[must_use]
-    pub fn lease_id(&self) -> i64 {
+    pub(crate) fn lease_id(&self) -> i64 {
         self.rng.lock().expect("no holder of the lock panics").random_range(1..=i64::MAX)
     }
 
     /// What calls leave behind them: to be closed and awaited when the member stops.
     #[must_use]
-    pub fn tasks(&self) -> &TaskTracker {
+    pub(crate) fn tasks(&self) -> &TaskTracker {
         &self.shared.tasks
     }
 

@@ -17,9 +17,10 @@ use pb::alarm_request::AlarmAction;
 use tokio::sync::watch;
 
 use super::Context;
-use crate::base::planted::{self, NamedBug};
+use crate::base::planted::{self, Bug};
 use crate::base::simulated;
-use crate::state::apply::Command;
+use crate::raft::Trace;
+use crate::state::command::Command;
 use crate::storage::disk;
 
 /// Exists in the member's directory while its alarm may be active because of the disk. Empty, so it needs no free block.
@@ -29,12 +30,8 @@ const MARKER: &str = "DISK_ALARM";
 const RETRY: Duration = Duration::from_secs(5);
 
 /// Runs until the context's shutdown. Somebody else asks the disk ([`crate::storage::disk::run`]).
-pub async fn run(ctx: Context) {
-    run_in(ctx, None).await;
-}
-
-/// Like [`run`], and records the alarm's reason in the member's `directory`.
-pub(crate) async fn run_in(ctx: Context, directory: Option<PathBuf>) {
+/// Records the alarm's reason in the member's `directory`.
+pub(crate) async fn run(ctx: Context, directory: Option<PathBuf>) {
     let both = futures::future::join(follow_disk(&ctx, directory.as_deref()), clear_for_removed(&ctx));
     ctx.shutdown.run_until_cancelled(both).await;
 }
@@ -71,7 +68,7 @@ async fn follow_disk(ctx: &Context, directory: Option<&Path>) {
 fn is_only_voter(ctx: &Context) -> bool {
     let (me, seats) = (ctx.consensus.status().member, ctx.members.roster().seats);
     let voters = seats.iter().filter(|(_, seat)| !seat.learner).map(|(id, _)| *id);
-    ctx.extras().node.is_none() || voters.eq([me]) || planted::is(NamedBug::OneDiskAlarms)
+    ctx.node.is_none() || voters.eq([me]) || planted::is(Bug::OneDiskAlarms)
 }
 
 /// Raises the alarm even if the marker cannot be written yet. Returns whether both are done.
@@ -122,7 +119,7 @@ async fn clear_for_removed(ctx: &Context) {
             }
             let request = pb::AlarmRequest { member_id, action: AlarmAction::Deactivate as i32, alarm };
             let member = format!("{member_id:x}");
-            match ctx.propose(Command::Alarm(request)).await {
+            match ctx.propose(Command::Alarm(request), &Trace::default()).await {
                 Ok(_) => tracing::info!(member, "alarm NOSPACE cleared: its member was removed"),
                 Err(status) => tracing::warn!(member, %status, "failed to clear a removed member's alarm; retrying"),
             }
@@ -149,7 +146,7 @@ async fn set(ctx: &Context, raise: bool) -> bool {
     }
     let action = if raise { AlarmAction::Activate } else { AlarmAction::Deactivate };
     let request = pb::AlarmRequest { member_id, action: action as i32, alarm: alarm as i32 };
-    match ctx.propose(Command::Alarm(request)).await {
+    match ctx.propose(Command::Alarm(request), &Trace::default()).await {
         Ok(_) if raise => tracing::warn!("alarm NOSPACE raised: this member's disk is nearly full"),
         Ok(_) => tracing::info!("alarm NOSPACE cleared: this member's disk has free space again"),
         Err(status) => {
@@ -163,8 +160,8 @@ async fn set(ctx: &Context, raise: bool) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::Unserved;
     use crate::rpc::testing::{MEMBER, context_with, settle};
+    use crate::state::command::Unserved;
     use crate::state::quota::Quota;
     use crate::storage::disk::Reserve;
 
@@ -173,7 +170,7 @@ mod tests {
     #[tokio::test]
     async fn the_alarm_follows_the_disk_also_when_the_first_try_fails() {
         let (ctx, single) = context_with(|parts| parts.disk = Reserve::new(Path::new("/"), 100));
-        let service = fairlead_task::spawn(run(ctx.clone()));
+        let service = fairlead_task::spawn(run(ctx.clone(), None));
         single.refuse(Some(Unserved::Timeout));
         ctx.disk.judge(50, 10_000);
         settle().await;
@@ -194,7 +191,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (ctx, _) = context_with(|parts| parts.disk = Reserve::new(directory.path(), 100));
         let is_active_after_run = async || {
-            tokio::time::timeout(RETRY, run_in(ctx.clone(), Some(directory.path().into()))).await.unwrap_err();
+            tokio::time::timeout(RETRY, run(ctx.clone(), Some(directory.path().into()))).await.unwrap_err();
             ctx.alarms.is_active(MEMBER, NOSPACE)
         };
         ctx.disk.judge(50, 10_000);
@@ -211,7 +208,7 @@ mod tests {
             parts.disk = Reserve::new(Path::new("/"), 100);
             parts.quota = Quota::from_flag(1);
         });
-        fairlead_task::spawn(run(ctx.clone()));
+        fairlead_task::spawn(run(ctx.clone(), None));
         ctx.disk.judge(50, 10_000);
         settle().await;
         assert!(ctx.alarms.is_active(MEMBER, NOSPACE));

@@ -15,23 +15,23 @@ use tonic::{Request, Response, Status};
 
 use super::Context;
 use super::observe::Observing;
-use super::queue::{self, Place, Waiter};
+use super::queue::{self, QueueKey, Waiter};
 
 /// The service.
 #[derive(Clone)]
-pub struct ElectionService {
+pub(crate) struct ElectionService {
     ctx: Context,
 }
 
 impl ElectionService {
     /// On `ctx`.
     #[must_use]
-    pub fn new(ctx: Context) -> ElectionService {
+    pub(crate) fn new(ctx: Context) -> ElectionService {
         ElectionService { ctx }
     }
 
     /// Gives the candidate's key a new value, if it is still the same key. The revision of that.
-    async fn proclaimed(ctx: &Context, place: &Place, value: Bytes, lease: i64) -> Result<i64, Status> {
+    async fn proclaimed(ctx: &Context, place: &QueueKey, value: Bytes, lease: i64) -> Result<i64, Status> {
         let txn = pb::TxnRequest {
             compare: vec![queue::created_at(&place.key, place.created)],
             success: vec![queue::put(&place.key, value, lease)],
@@ -76,7 +76,7 @@ impl Election for ElectionService {
         let r = request.into_inner();
         let leader = r.leader.ok_or_else(leader_missing)?;
         let lease = queue::session(ctx, leader.lease).await?;
-        let place = Place { key: leader.key, created: leader.rev };
+        let place = QueueKey { key: leader.key, created: leader.rev };
         let revision = Self::proclaimed(ctx, &place, r.value, lease).await?;
         Ok(Response::new(epb::ProclaimResponse { header: Some(self.ctx.header(revision)) }))
     }

@@ -19,7 +19,7 @@ pub(super) fn needs_apply(path: &str) -> bool {
 impl Context {
     /// Rejects a request that would wait in vain for this member's apply.
     pub(super) fn require_progress(&self) -> Result<(), Status> {
-        match &self.extras().node {
+        match &self.node {
             Some(node) if node.is_left_behind() => Err(TRY_ANOTHER_MEMBER.into()),
             _ => Ok(()),
         }
@@ -27,14 +27,14 @@ impl Context {
 
     /// Resolves once [`Context::require_progress`] fails.
     pub(super) async fn left_behind(self) {
-        match &self.extras().node {
+        match &self.node {
             Some(node) => node.left_behind().await,
             None => std::future::pending().await,
         }
     }
 
     fn full_voters(&self) -> Option<Vec<u64>> {
-        self.extras().node.as_ref()?.full_voters()
+        self.node.as_ref()?.full_voters()
     }
 
     /// Whether growth would use up the reserve of a disk that the quorum needs.

@@ -14,14 +14,14 @@ use super::Context;
 
 /// The service.
 #[derive(Clone)]
-pub struct HealthService {
+pub(crate) struct HealthService {
     ctx: Context,
 }
 
 impl HealthService {
     /// On `ctx`.
     #[must_use]
-    pub fn new(ctx: Context) -> HealthService {
+    pub(crate) fn new(ctx: Context) -> HealthService {
         HealthService { ctx }
     }
 }

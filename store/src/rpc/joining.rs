@@ -92,7 +92,7 @@ pub(crate) async fn run(ctx: Context) {
         tokio::time::timeout(ctx.limits.election_timeout, leader.wait_for(Option::is_some)).await.ok();
     };
     let released = async {
-        let limit = ctx.extras().options.cluster.wait_cluster_ready_timeout;
+        let limit = ctx.config.cluster.wait_cluster_ready_timeout;
         if limit.is_zero() {
             joined.await;
         } else if tokio::time::timeout(limit, joined).await.is_err() {

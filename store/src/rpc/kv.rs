@@ -22,8 +22,7 @@ use super::phases::{Phase, Phases};
 use super::range_stream::{self, Chunks};
 use super::status::{NOT_SUPPORTED_FOR_LEARNER, STOPPED};
 use super::{Context, spliced, validate};
-use crate::raft::Trace;
-use crate::state::apply::{Applied, Command, Outcome};
+use crate::state::command::{Command, Outcome};
 use crate::state::mvcc::{Ranged, Spliced};
 use crate::state::quota;
 
@@ -32,14 +31,14 @@ type Ended = oneshot::Receiver<Result<(), ()>>;
 
 /// The service.
 #[derive(Clone)]
-pub struct KvService {
+pub(crate) struct KvService {
     ctx: Context,
 }
 
 impl KvService {
     /// On `ctx`.
     #[must_use]
-    pub fn new(ctx: Context) -> KvService {
+    pub(crate) fn new(ctx: Context) -> KvService {
         KvService { ctx }
     }
 
@@ -141,7 +140,7 @@ impl KvService {
 
     async fn compacted(&self, r: pb::CompactionRequest, phases: &mut Phases) -> Result<pb::CompactionResponse, Status> {
         phases.enter(Phase::Propose);
-        let applied = self.ctx.propose_traced(Command::Compact(r), phases.trace()).await?;
+        let (revision, _) = self.ctx.propose(Command::Compact(r), phases.trace()).await?;
         if r.physical {
             phases.enter(Phase::Compact);
             tokio::select! {
@@ -150,41 +149,13 @@ impl KvService {
                 () = self.ctx.mvcc.physical_done(r.revision) => {}
             }
         }
-        Ok(pb::CompactionResponse { header: Some(self.ctx.header(applied.revision)) })
+        Ok(pb::CompactionResponse { header: Some(self.ctx.header(revision)) })
     }
 
     async fn write(&self, command: Command, cost: i64, phases: &mut Phases) -> Result<(i64, Outcome), Status> {
         phases.enter(Phase::Propose);
-        let applied = self.ctx.write(command, cost, phases.trace()).await?;
-        Ok((applied.revision, applied.outcome?))
-    }
-}
-
-impl Context {
-    /// Proposes a command that is not too large; a refusal by apply is an error.
-    ///
-    /// # Errors
-    /// What auth, admission by size, the consensus or apply refuses.
-    ///
-    /// # Cancel safety
-    /// A dropped call may still be applied.
-    pub async fn propose(&self, command: Command) -> Result<Applied, Status> {
-        self.propose_traced(command, &Trace::default()).await
-    }
-
-    /// As [`propose`](Context::propose), and tells `trace` how far the command has come.
-    ///
-    /// # Errors
-    /// As [`propose`](Context::propose).
-    ///
-    /// # Cancel safety
-    /// A dropped call may still be applied.
-    pub async fn propose_traced(&self, command: Command, trace: &Trace) -> Result<Applied, Status> {
-        let applied = self.write(command, 0, trace).await?;
-        match applied.outcome {
-            Err(refusal) => Err(refusal.into()),
-            Ok(_) => Ok(applied),
-        }
+        let (revision, outcome) = self.ctx.write(command, cost, phases.trace()).await?;
+        Ok((revision, outcome?))
     }
 }
 

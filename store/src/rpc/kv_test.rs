@@ -7,8 +7,8 @@ use prost::Message;
 use tonic::Code;
 
 use super::*;
-use crate::raft::Unserved;
 use crate::rpc::testing::{CLUSTER, MEMBER, Single, context, context_with};
+use crate::state::command::Unserved;
 
 fn service() -> (KvService, std::sync::Arc<Single>) {
     let (ctx, single) = context();

@@ -21,8 +21,8 @@ use super::kv::mismatched;
 use super::leaderless::leaderless;
 use super::phases::{Phase, Phases};
 use super::status::{LEASE_TTL_TOO_LARGE, NO_LEADER, STOPPED};
-use crate::state::apply::{Command, Outcome, Refusal};
 use crate::state::auth::{self, Access};
+use crate::state::command::{Command, Outcome, Refusal};
 use crate::state::lease::TTL_MAX;
 use crate::state::quota;
 
@@ -34,14 +34,14 @@ const OVERTAKE_AFTER: Duration = Duration::from_millis(200);
 
 /// The service.
 #[derive(Clone)]
-pub struct LeaseService {
+pub(crate) struct LeaseService {
     ctx: Context,
 }
 
 impl LeaseService {
     /// On `ctx`.
     #[must_use]
-    pub fn new(ctx: Context) -> LeaseService {
+    pub(crate) fn new(ctx: Context) -> LeaseService {
         LeaseService { ctx }
     }
 
@@ -58,13 +58,14 @@ impl LeaseService {
         loop {
             let id = if r.id == 0 { self.ctx.lease_id() } else { r.id };
             let grant = pb::LeaseGrantRequest { id, ttl };
-            let applied = self.ctx.write(Command::LeaseGrant(grant), quota::lease_cost(), phases.trace()).await?;
-            match applied.outcome {
+            let (revision, outcome) =
+                self.ctx.write(Command::LeaseGrant(grant), quota::lease_cost(), phases.trace()).await?;
+            match outcome {
                 // A drawn id that is taken is nobody's fault.
                 Err(Refusal::LeaseExists) if r.id == 0 => {}
                 Err(refusal) => return Err(refusal.into()),
                 Ok(Outcome::LeaseGrant { id, ttl }) => {
-                    let header = Some(self.ctx.header(applied.revision));
+                    let header = Some(self.ctx.header(revision));
                     return Ok(pb::LeaseGrantResponse { header, id, ttl, error: String::new() });
                 }
                 Ok(other) => return Err(mismatched(&other)),
@@ -75,8 +76,8 @@ impl LeaseService {
     async fn revoked(&self, id: i64, phases: &mut Phases) -> Result<pb::LeaseRevokeResponse, Status> {
         phases.enter(Phase::Propose);
         let revoke = Command::LeaseRevoke(pb::LeaseRevokeRequest { id });
-        let applied = self.ctx.propose_traced(revoke, phases.trace()).await?;
-        Ok(pb::LeaseRevokeResponse { header: Some(self.ctx.header(applied.revision)) })
+        let (revision, _) = self.ctx.propose(revoke, phases.trace()).await?;
+        Ok(pb::LeaseRevokeResponse { header: Some(self.ctx.header(revision)) })
     }
 
     async fn time_to_live(&self, r: pb::LeaseTimeToLiveRequest) -> Result<pb::LeaseTimeToLiveResponse, Status> {

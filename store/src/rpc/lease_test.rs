@@ -5,8 +5,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 
 use super::*;
-use crate::raft::Unserved;
+use crate::raft::Trace;
 use crate::rpc::testing::{Single, context};
+use crate::state::command::Unserved;
 
 fn service() -> (LeaseService, std::sync::Arc<Single>) {
     let (ctx, single) = context();
@@ -59,7 +60,7 @@ async fn a_revoked_lease_is_gone_with_its_keys_and_an_unknown_one_is_refused() {
     grant(&lease, 7, 60).await.unwrap();
     for key in ["b", "a"] {
         let put = pb::PutRequest { key: key.into(), lease: 7, ..Default::default() };
-        lease.ctx.propose(Command::Put(put)).await.unwrap();
+        lease.ctx.propose(Command::Put(put), &Trace::default()).await.unwrap();
     }
     let ask = pb::LeaseTimeToLiveRequest { id: 7, keys: true };
     let time = lease.lease_time_to_live(Request::new(ask)).await.unwrap().into_inner();

@@ -12,18 +12,19 @@ use tonic::{Request, Response, Status};
 use super::kv::mismatched;
 use super::queue::{self, Waiter};
 use super::{Context, validate};
-use crate::state::apply::{Command, Outcome};
+use crate::raft::Trace;
+use crate::state::command::{Command, Outcome};
 
 /// The service.
 #[derive(Clone)]
-pub struct LockService {
+pub(crate) struct LockService {
     ctx: Context,
 }
 
 impl LockService {
     /// On `ctx`.
     #[must_use]
-    pub fn new(ctx: Context) -> LockService {
+    pub(crate) fn new(ctx: Context) -> LockService {
         LockService { ctx }
     }
 
@@ -31,9 +32,9 @@ impl LockService {
     async fn deleted(ctx: &Context, key: Bytes) -> Result<i64, Status> {
         let delete = pb::DeleteRangeRequest { key, ..Default::default() };
         validate::delete_range(&delete)?;
-        let applied = ctx.propose(Command::DeleteRange(delete)).await?;
-        match applied.outcome? {
-            Outcome::DeleteRange(_) => Ok(applied.revision),
+        let (revision, outcome) = ctx.propose(Command::DeleteRange(delete), &Trace::default()).await?;
+        match outcome {
+            Outcome::DeleteRange(_) => Ok(revision),
             other => Err(mismatched(&other)),
         }
     }

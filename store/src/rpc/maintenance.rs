@@ -21,12 +21,13 @@ use super::kv::mismatched;
 use super::status::{NO_LEADER, NOT_LEADER};
 use super::{Context, SERVER_VERSION, snapshot_stream};
 use crate::raft::MemberId;
-use crate::state::apply::{Command, Outcome};
+use crate::raft::Trace;
+use crate::state::command::{Command, Outcome};
 use crate::state::mvcc;
 
 /// The service.
 #[derive(Clone)]
-pub struct MaintenanceService {
+pub(crate) struct MaintenanceService {
     ctx: Context,
     snapshot_streams: Arc<Semaphore>,
 }
@@ -34,7 +35,7 @@ pub struct MaintenanceService {
 impl MaintenanceService {
     /// On `ctx`.
     #[must_use]
-    pub fn new(ctx: Context) -> MaintenanceService {
+    pub(crate) fn new(ctx: Context) -> MaintenanceService {
         MaintenanceService { ctx, snapshot_streams: Arc::new(Semaphore::new(snapshot_stream::STREAMS_MAX)) }
     }
 
@@ -61,7 +62,7 @@ impl Maintenance for MaintenanceService {
             // An unknown type reads as `None` too. Stored, it would fail the health check until a raw request removes it.
             Ok(AlarmAction::Activate) if r.alarm() == pb::AlarmType::None => Vec::new(),
             Ok(AlarmAction::Activate | AlarmAction::Deactivate) => {
-                match self.ctx.propose(Command::Alarm(r)).await?.outcome? {
+                match self.ctx.propose(Command::Alarm(r), &Trace::default()).await?.1 {
                     Outcome::Alarm(alarms) => alarms,
                     other => return Err(mismatched(&other)),
                 }

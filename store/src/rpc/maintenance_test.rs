@@ -13,9 +13,9 @@ use sha2::{Digest, Sha256};
 use tonic::Code;
 
 use super::*;
-use crate::raft::Unserved;
 use crate::rpc::testing::{CLUSTER, MEMBER, context, context_with};
 use crate::rpc::{AuthService, ClusterService, HealthService, KvService};
+use crate::state::command::Unserved;
 
 fn header(revision: i64) -> Option<pb::ResponseHeader> {
     Some(pb::ResponseHeader { cluster_id: CLUSTER, member_id: MEMBER, revision, raft_term: 5 })

@@ -5,15 +5,14 @@
 
 mod admission;
 mod auth;
-mod authorize;
+pub(crate) mod authorize;
 mod body;
 mod cluster;
 mod context;
 mod deadline;
-pub mod disk_alarm;
+pub(crate) mod disk_alarm;
 mod durations;
 mod election;
-mod exporter;
 pub(crate) mod fence;
 mod fitness;
 mod gzip;
@@ -33,9 +32,9 @@ mod range_stream;
 mod server;
 mod snapshot_stream;
 mod spliced;
-pub mod status;
+pub(crate) mod status;
 mod unary;
-pub mod validate;
+pub(crate) mod validate;
 mod watch;
 mod write;
 
@@ -44,30 +43,26 @@ mod socket_test;
 #[cfg(test)]
 pub(crate) mod testing;
 
-pub use admission::growth;
-pub use auth::AuthService;
-pub use cluster::ClusterService;
-pub(crate) use context::Extras;
-pub use context::{Context, Leases, Limits, Parts};
-pub use election::ElectionService;
+pub(crate) use auth::AuthService;
+pub(crate) use cluster::ClusterService;
+#[cfg(test)]
+use context::Leases;
+pub(crate) use context::{Context, Limits, Parts};
+pub(crate) use election::ElectionService;
 #[cfg(any(test, fuzzing))]
 pub(crate) use gzip::fuzz as fuzz_gzip;
-pub use health::HealthService;
-pub use kv::KvService;
-pub use lease::LeaseService;
-pub use lock::LockService;
-pub use maintenance::MaintenanceService;
-pub use phases::{Phase, Phases};
-pub use server::services;
+pub(crate) use health::HealthService;
+pub(crate) use kv::KvService;
+pub(crate) use lease::LeaseService;
+pub(crate) use lock::LockService;
+pub(crate) use maintenance::MaintenanceService;
+pub(crate) use server::services;
 pub(crate) use server::{kv_shortcut, unknown};
-pub use snapshot_stream::{Snapshots, StreamBackup};
-pub use watch::WatchService;
-
-// A released path.
-pub use crate::server::http::client::routes;
+pub(crate) use snapshot_stream::{Snapshots, StreamBackup};
+pub(crate) use watch::WatchService;
 
 /// The version that the services report: the contract's level.
-pub const SERVER_VERSION: &str = "3.7.1";
+pub(crate) const SERVER_VERSION: &str = "3.7.1";
 
 /// The version that the cluster agrees on.
-pub const CLUSTER_VERSION: &str = "3.7.0";
+pub(crate) const CLUSTER_VERSION: &str = "3.7.0";

@@ -16,7 +16,7 @@ const KEY_BYTES_MAX: usize = 128;
 
 /// What a call waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Phase {
+pub(crate) enum Phase {
     /// Admission.
     Queue,
     /// Proof that this member's state is current.
@@ -33,7 +33,7 @@ pub enum Phase {
 const PHASES: usize = 5;
 
 /// The clock of one call. Dropped without [`Phases::finish`], the call was given up.
-pub struct Phases {
+pub(crate) struct Phases {
     ctx: Context,
     method: &'static str,
     key: Vec<u8>,
@@ -50,7 +50,7 @@ pub struct Phases {
 impl Phases {
     /// Starts the clock in [`Phase::Queue`].
     #[must_use]
-    pub fn start(ctx: &Context, method: &'static str, key: &[u8]) -> Phases {
+    pub(crate) fn start(ctx: &Context, method: &'static str, key: &[u8]) -> Phases {
         let now = Instant::now();
         Phases {
             ctx: ctx.clone(),
@@ -67,7 +67,7 @@ impl Phases {
     }
 
     /// Ends the current phase and begins `phase`.
-    pub fn enter(&mut self, phase: Phase) {
+    pub(crate) fn enter(&mut self, phase: Phase) {
         let now = Instant::now();
         self.spent[self.current as usize] += now - self.entered;
         self.entered = now;
@@ -79,12 +79,12 @@ impl Phases {
 
     /// To be told how far the proposal has come.
     #[must_use]
-    pub fn trace(&self) -> &Trace {
+    pub(crate) fn trace(&self) -> &Trace {
         &self.trace
     }
 
     /// Stops the clock.
-    pub fn finish<T, E>(mut self, result: &Result<T, E>) {
+    pub(crate) fn finish<T, E>(mut self, result: &Result<T, E>) {
         self.finished = true;
         self.enter(Phase::Queue);
         let took = self.entered - self.begun;

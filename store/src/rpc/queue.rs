@@ -21,7 +21,7 @@ use super::Context;
 use super::kv::mismatched;
 use super::status::STOPPED;
 use crate::raft::Trace;
-use crate::state::apply::{Command, Outcome};
+use crate::state::command::{Command, Outcome};
 use crate::state::quota;
 use crate::state::watch::{Delivery, Filters, KeyRange, Output, Spec, Stream};
 pub(super) use waiter::Waiter;
@@ -29,17 +29,17 @@ pub(super) use waiter::Waiter;
 /// TTL of the lease that is granted to a caller without one, in seconds: etcd's default for a session. Nobody renews it.
 const SESSION_TTL: i64 = 60;
 
-/// A place in line.
+/// A waiter's key, whose create revision orders it in the queue.
 #[derive(Clone, Debug)]
-pub(super) struct Place {
+pub(super) struct QueueKey {
     /// The waiter's key.
     pub(super) key: Bytes,
     /// The revision that created it.
     pub(super) created: i64,
 }
 
-/// What a transaction on a place answered.
-pub(super) struct Placed {
+/// What a transaction on a queue answered.
+pub(super) struct TxnResult {
     pub(super) revision: i64,
     pub(super) succeeded: bool,
     /// The ranges among the answers, in order.
@@ -57,7 +57,8 @@ pub(super) async fn session(ctx: &Context, lease: i64) -> Result<i64, Status> {
 async fn granted(ctx: &Context) -> Result<i64, Status> {
     let id = ctx.lease_id();
     let grant = pb::LeaseGrantRequest { id, ttl: SESSION_TTL.max(ctx.limits.lease_ttl_min()) };
-    match ctx.write(Command::LeaseGrant(grant), quota::lease_cost(), &Trace::default()).await?.outcome? {
+    let (_, outcome) = ctx.write(Command::LeaseGrant(grant), quota::lease_cost(), &Trace::default()).await?;
+    match outcome? {
         Outcome::LeaseGrant { id, .. } => Ok(id),
         other => Err(mismatched(&other)),
     }
@@ -133,15 +134,15 @@ pub(super) fn of_a_client(refusal: impl Into<Status>) -> Status {
 }
 
 /// Runs a transaction through the log.
-pub(super) async fn run(ctx: &Context, txn: pb::TxnRequest) -> Result<Placed, Status> {
+pub(super) async fn run(ctx: &Context, txn: pb::TxnRequest) -> Result<TxnResult, Status> {
     placed(ctx, txn).await.map_err(of_a_client)
 }
 
-async fn placed(ctx: &Context, txn: pb::TxnRequest) -> Result<Placed, Status> {
+async fn placed(ctx: &Context, txn: pb::TxnRequest) -> Result<TxnResult, Status> {
     super::validate::txn(&txn, ctx.limits.txn_ops_max)?;
     let cost = quota::txn_cost(&txn);
-    let applied = ctx.write(Command::Txn(txn), cost, &Trace::default()).await?;
-    let response = match applied.outcome? {
+    let (revision, outcome) = ctx.write(Command::Txn(txn), cost, &Trace::default()).await?;
+    let response = match outcome? {
         Outcome::Txn(response) => response,
         other => return Err(mismatched(&other)),
     };
@@ -150,7 +151,7 @@ async fn placed(ctx: &Context, txn: pb::TxnRequest) -> Result<Placed, Status> {
         _ => None,
     });
     let ranges: Result<Vec<Vec<mvccpb::KeyValue>>, Status> = ranges.collect();
-    Ok(Placed { revision: applied.revision, succeeded: response.succeeded, ranges: ranges? })
+    Ok(TxnResult { revision, succeeded: response.succeeded, ranges: ranges? })
 }
 
 /// Reads at most one key, with everything acknowledged before in sight: the revision and the key.
@@ -170,7 +171,7 @@ fn decode(kv: &Bytes) -> Result<mvccpb::KeyValue, Status> {
 /// Waits until no key under `prefix` is older than `place`, then until the place is known to be still there.
 ///
 /// The revision at which it was seen; `None` where the place was lost, with its lease.
-async fn wait_for_turn(ctx: &Context, prefix: &Bytes, place: &Place) -> Result<Option<i64>, Status> {
+async fn wait_for_turn(ctx: &Context, prefix: &Bytes, place: &QueueKey) -> Result<Option<i64>, Status> {
     loop {
         let older = by_creation(prefix, SortOrder::Descend, place.created - 1);
         let (revision, Some(before)) = read(ctx, older).await? else { break };

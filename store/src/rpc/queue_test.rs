@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use tonic::Code;
 
 use super::*;
+use crate::raft::Trace;
 use crate::rpc::ElectionService;
 use crate::rpc::testing::{Single, context};
 
@@ -35,12 +36,12 @@ fn room() -> Room {
 impl Room {
     async fn lease(&self, id: i64) -> i64 {
         let grant = pb::LeaseGrantRequest { id, ttl: 60 };
-        self.ctx.propose(Command::LeaseGrant(grant)).await.unwrap();
+        self.ctx.propose(Command::LeaseGrant(grant), &Trace::default()).await.unwrap();
         id
     }
 
     async fn revoke(&self, id: i64) {
-        self.ctx.propose(Command::LeaseRevoke(pb::LeaseRevokeRequest { id })).await.unwrap();
+        self.ctx.propose(Command::LeaseRevoke(pb::LeaseRevokeRequest { id }), &Trace::default()).await.unwrap();
     }
 
     async fn lock(&self, lease: i64) -> Result<lockpb::LockResponse, Status> {

@@ -28,7 +28,7 @@ use super::{
 use crate::base::net::Shortcut;
 
 /// gRPC alone, for a client port whose HTTP is elsewhere (`--listen-client-http-urls`).
-pub fn services(ctx: &Context) -> Router {
+pub(crate) fn services(ctx: &Context) -> Router {
     let mut router = Router::new();
     // The layer has refused what is too large by then, with the text that clients know.
     let unlimited = usize::MAX;

@@ -16,8 +16,8 @@ use tonic::{Code, Status};
 use tower::ServiceExt;
 
 use super::*;
-use crate::rpc::routes;
 use crate::rpc::testing::{context, context_with};
+use crate::server::http::client::routes;
 
 const SECOND: Duration = Duration::from_secs(1);
 

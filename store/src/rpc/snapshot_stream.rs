@@ -66,7 +66,7 @@ impl Format {
 }
 
 /// Makes snapshot files for clients.
-pub trait Snapshots: Send + Sync + 'static {
+pub(crate) trait Snapshots: Send + Sync + 'static {
     /// The state as of now in a file of its own (`store::snapshot_file`'s form), at its start, already unlinked: dropping
     /// it frees the space. Blocks.
     ///
@@ -117,7 +117,7 @@ pub trait Snapshots: Send + Sync + 'static {
 }
 
 /// Announces the size of a backup without its digest, and then writes those bytes. Blocks.
-pub type StreamBackup = Box<dyn FnOnce(&mut dyn FnMut(u64), &mut dyn Write) -> io::Result<()> + Send>;
+pub(crate) type StreamBackup = Box<dyn FnOnce(&mut dyn FnMut(u64), &mut dyn Write) -> io::Result<()> + Send>;
 
 /// Cuts what is written into chunks.
 struct Chunks {

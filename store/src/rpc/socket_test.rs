@@ -10,10 +10,11 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
+use super::Context;
 use super::testing::context;
-use super::{Context, routes};
 use crate::base::config::{Config, Url};
 use crate::base::net::{self, Listener, Options};
+use crate::server::http::client::routes;
 
 const REQUESTS: usize = 20_000;
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";

@@ -6,8 +6,8 @@
 
 use tonic::{Code, Status};
 
-use crate::raft::Unserved;
-use crate::state::apply::Refusal;
+use crate::state::command::Refusal;
+use crate::state::command::Unserved;
 use crate::state::{auth, mvcc};
 
 /// A refusal with a fixed code and text.
@@ -20,7 +20,7 @@ pub struct Known {
 }
 
 /// gRPC's own text, which etcd passes on without its prefix.
-pub const DEADLINE_EXCEEDED: Known = Known { code: Code::DeadlineExceeded, text: "context deadline exceeded" };
+pub(crate) const DEADLINE_EXCEEDED: Known = Known { code: Code::DeadlineExceeded, text: "context deadline exceeded" };
 
 impl From<Known> for Status {
     fn from(known: Known) -> Status {
@@ -32,7 +32,7 @@ macro_rules! known {
     ($($name:ident = $code:ident, $text:literal;)*) => {
         $(
             #[doc = concat!("`", stringify!($code), "`: ", $text, ".")]
-            pub const $name: Known = Known { code: Code::$code, text: concat!("etcdserver: ", $text) };
+            pub(crate) const $name: Known = Known { code: Code::$code, text: concat!("etcdserver: ", $text) };
         )*
     };
 }
@@ -165,7 +165,7 @@ impl From<mvcc::Error> for Status {
 
 /// What etcd's gRPC library says of a message above the limit.
 #[must_use]
-pub fn message_too_large(bytes: usize, bytes_max: usize) -> Status {
+pub(crate) fn message_too_large(bytes: usize, bytes_max: usize) -> Status {
     Status::resource_exhausted(format!("grpc: received message larger than max ({bytes} vs. {bytes_max})"))
 }
 

@@ -17,10 +17,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Context, Leases, Limits, Parts, Snapshots};
 use crate::base::metrics::Metrics;
-use crate::raft::{Consensus, LeaseTime, MemberId, RaftStatus, Unserved};
+use crate::raft::{Consensus, LeaseTime, MemberId, RaftStatus, Trace};
 use crate::state::alarm::Alarms;
-use crate::state::apply::{Applied, Command, Outcome, Refusal};
-use crate::state::member::Members;
+use crate::state::apply::{Answer, Proposal, Reply};
+use crate::state::command::Unserved;
+use crate::state::command::{Command, Outcome, Refusal};
+use crate::state::member::{Members, version};
 use crate::state::mvcc::{self, Mvcc, Writer};
 use crate::state::quota::Quota;
 use crate::state::watch::{self as watch_room, Hub, RevisionEvents, Source, SourceError};
@@ -130,12 +132,17 @@ impl Single {
 
 #[tonic::async_trait]
 impl Consensus for Single {
-    async fn propose(&self, command: Command) -> Result<Applied, Unserved> {
+    fn cluster_version(&self) -> u32 {
+        version::CURRENT
+    }
+
+    async fn replicate(&self, proposal: Proposal, _: &Trace) -> Result<Reply, Unserved> {
+        let Proposal::Command(command) = proposal else { return Err(Unserved::Stopped) };
         self.served()?;
         self.goes_on().await;
         let index = self.proposed.fetch_add(1, Ordering::SeqCst) as u64 + 1;
         let (revision, outcome) = self.apply(command);
-        Ok(Applied { revision, index, outcome })
+        Ok(Reply { revision, index, answer: Answer::Command(outcome) })
     }
 
     async fn read_barrier(&self) -> Result<(), Unserved> {
@@ -257,6 +264,9 @@ pub(crate) fn context_with(change: impl FnOnce(&mut Parts)) -> (Context, Arc<Sin
         is_in_large_delete: Mutex::default(),
     });
     let mut parts = Parts {
+        config: Default::default(),
+        auth: Default::default(),
+        node: None,
         consensus: single.clone(),
         mvcc,
         hub,

@@ -24,7 +24,7 @@ use super::status::{
 ///
 /// # Errors
 /// An empty key; a sort order or target that does not exist.
-pub fn range(r: &pb::RangeRequest) -> Result<(), Known> {
+pub(crate) fn range(r: &pb::RangeRequest) -> Result<(), Known> {
     key(&r.key)?;
     if SortOrder::try_from(r.sort_order).is_err() || SortTarget::try_from(r.sort_target).is_err() {
         return Err(INVALID_SORT_OPTION);
@@ -36,7 +36,7 @@ pub fn range(r: &pb::RangeRequest) -> Result<(), Known> {
 ///
 /// # Errors
 /// As [`range`]; an explicit sort order other than by key, ascending; a revision filter.
-pub fn range_stream(r: &pb::RangeRequest) -> Result<(), Status> {
+pub(crate) fn range_stream(r: &pb::RangeRequest) -> Result<(), Status> {
     range(r)?;
     let by_key_ascending = r.sort_target == SortTarget::Key as i32 && r.sort_order == SortOrder::Ascend as i32;
     if r.sort_order != SortOrder::None as i32 && !by_key_ascending {
@@ -52,7 +52,7 @@ pub fn range_stream(r: &pb::RangeRequest) -> Result<(), Status> {
 ///
 /// # Errors
 /// An empty key; a value or lease that is given and to be ignored.
-pub fn put(r: &pb::PutRequest) -> Result<(), Known> {
+pub(crate) fn put(r: &pb::PutRequest) -> Result<(), Known> {
     key(&r.key)?;
     if r.ignore_value && !r.value.is_empty() {
         return Err(VALUE_PROVIDED);
@@ -67,7 +67,7 @@ pub fn put(r: &pb::PutRequest) -> Result<(), Known> {
 ///
 /// # Errors
 /// An empty key.
-pub fn delete_range(r: &pb::DeleteRangeRequest) -> Result<(), Known> {
+pub(crate) fn delete_range(r: &pb::DeleteRangeRequest) -> Result<(), Known> {
     key(&r.key)
 }
 
@@ -75,7 +75,7 @@ pub fn delete_range(r: &pb::DeleteRangeRequest) -> Result<(), Known> {
 ///
 /// # Errors
 /// Too many operations; an operation that is refused by itself; a key that one taken path may change twice.
-pub fn txn(r: &pb::TxnRequest, ops_max: usize) -> Result<(), Known> {
+pub(crate) fn txn(r: &pb::TxnRequest, ops_max: usize) -> Result<(), Known> {
     operations(r, ops_max)?;
     Changes::of(&r.success)?;
     Changes::of(&r.failure)?;

@@ -50,14 +50,14 @@ const LAST_PROGRESS_WITHIN: Duration = Duration::from_millis(100);
 
 /// The service.
 #[derive(Clone)]
-pub struct WatchService {
+pub(crate) struct WatchService {
     ctx: Context,
 }
 
 impl WatchService {
     /// On `ctx`.
     #[must_use]
-    pub fn new(ctx: Context) -> WatchService {
+    pub(crate) fn new(ctx: Context) -> WatchService {
         WatchService { ctx }
     }
 }
@@ -300,7 +300,7 @@ impl Session {
     /// Authorizes the watcher of `output` again if auth has changed. Cancels it and returns `false` if it is denied.
     fn authorize_late(&mut self, output: &Output) -> bool {
         let watch_id = match output {
-            Output::Events(delivery) if self.ctx.extras().auth.is_enabled() => delivery.watch_id(),
+            Output::Events(delivery) if self.ctx.auth.is_enabled() => delivery.watch_id(),
             Output::Events(_) | Output::Progress { .. } => return true,
             Output::Compacted { watch_id, .. } => {
                 self.permits.remove(watch_id);
@@ -308,7 +308,7 @@ impl Session {
             }
         };
         let Some(Permit { key, range_end, user }) = self.permits.get_mut(&watch_id) else { return true };
-        if user.as_ref().is_some_and(|it| it.revision == self.ctx.extras().auth.revision()) {
+        if user.as_ref().is_some_and(|it| it.revision == self.ctx.auth.revision()) {
             return true;
         }
         // A token expires under a healthy watch, so it counts only until its user is known.

@@ -8,8 +8,10 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::*;
+use crate::raft::Trace;
 use crate::rpc::testing::{context, context_with};
-use crate::state::apply::Command;
+use crate::state::apply::Proposal;
+use crate::state::command::Command;
 
 struct Client {
     ctx: Context,
@@ -54,7 +56,7 @@ impl Client {
     }
 
     async fn write(&self, command: Command) -> i64 {
-        self.ctx.propose(command).await.unwrap().revision
+        self.ctx.propose(command, &Trace::default()).await.unwrap().0
     }
 }
 
@@ -265,7 +267,7 @@ async fn events_of_one_transaction_come_in_one_response_unless_fragments_were_ag
     let put = |n: i32| pb::PutRequest { key: format!("k{n}").into(), value: value.clone(), ..Default::default() };
     let op = |n| pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put(n))) };
     let txn = pb::TxnRequest { success: (0..5).map(op).collect(), ..Default::default() };
-    client.ctx.consensus.propose(Command::Txn(txn)).await.unwrap();
+    client.ctx.consensus.replicate(Proposal::Command(Command::Txn(txn)), &Trace::default()).await.unwrap();
     let mut fragments = Vec::new();
     for _ in 0..4 {
         let response = client.next().await;

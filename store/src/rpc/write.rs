@@ -9,8 +9,10 @@ use tonic::Status;
 use super::fence::FENCED;
 use super::{Context, admission};
 use crate::raft::Trace;
-use crate::state::apply::{Answer, Applied, Command, Proposal, Reply, fence};
+use crate::state::apply::{Answer, Proposal, Reply, fence};
 use crate::state::auth::{self, Identity};
+use crate::state::command::Command;
+use crate::state::command::{Outcome, Refusal};
 use crate::state::member::version;
 
 /// Between two looks at the cluster version.
@@ -20,19 +22,30 @@ const VERSION_POLL: Duration = Duration::from_millis(20);
 const VERSION_WAIT_MAX: Duration = Duration::from_secs(3);
 
 impl Context {
-    /// Authorizes and proposes a command that grows the state by about `cost` bytes.
-    pub(super) async fn write(&self, command: Command, cost: i64, trace: &Trace) -> Result<Applied, Status> {
+    /// Authorizes and proposes a command that grows the state by about `cost` bytes. Returns the revision after it, too.
+    pub(super) async fn write(
+        &self,
+        command: Command,
+        cost: i64,
+        trace: &Trace,
+    ) -> Result<(i64, Result<Outcome, Refusal>), Status> {
         let identity = self.admit(&command, cost).await?;
         let proposal = match identity.filter(|_| needs_permission(&command)) {
             Some(identity) => Proposal::Stamped(identity, command),
             None => Proposal::Command(command),
         };
-        let Reply { revision, index, answer } = self.submit(proposal, trace).await?;
+        let Reply { revision, answer, .. } = self.submit(proposal, trace).await?;
         match answer {
-            Answer::Command(outcome) => Ok(Applied { revision, index, outcome }),
+            Answer::Command(outcome) => Ok((revision, outcome)),
             Answer::Denied(error) => Err(error.into()),
             other => Err(Status::internal(format!("unexpected apply result for a command: {other:?}"))),
         }
+    }
+
+    /// Like [`Context::write`], for a command that does not grow the state. A refusal by apply is an error.
+    pub(crate) async fn propose(&self, command: Command, trace: &Trace) -> Result<(i64, Outcome), Status> {
+        let (revision, outcome) = self.write(command, 0, trace).await?;
+        Ok((revision, outcome?))
     }
 
     /// Checks a command's permissions, cost and size. Returns its user while auth is on.
@@ -68,27 +81,27 @@ impl Context {
     /// Proposes something that every member must be able to apply. Every request that writes passes here.
     pub(super) async fn submit(&self, proposal: Proposal, trace: &Trace) -> Result<Reply, Status> {
         let needed = proposal.version_needed();
-        if needed > version::FIRST && self.log().cluster_version() < needed {
+        if needed > version::FIRST && self.consensus.cluster_version() < needed {
             self.wait_for_version(needed).await?;
         }
         if !fence::admits(&proposal) {
             self.require_unfenced().await?;
         }
-        let reply = self.log().replicate(proposal, trace).await?;
+        let reply = self.consensus.replicate(proposal, trace).await?;
         if matches!(reply.answer, Answer::Fenced) { Err(FENCED.into()) } else { Ok(reply) }
     }
 
     async fn wait_for_version(&self, needed: u32) -> Result<(), Status> {
         self.consensus.read_barrier().await?;
         let raised = async {
-            while self.log().cluster_version() < needed {
+            while self.consensus.cluster_version() < needed {
                 tokio::time::sleep(VERSION_POLL).await;
             }
         };
         tokio::time::timeout(VERSION_WAIT_MAX, raised).await.map_err(|_| {
             Status::failed_precondition(format!(
                 "fairlead: this request needs cluster version {needed} and the cluster has {}; upgrade and start every member",
-                self.log().cluster_version()
+                self.consensus.cluster_version()
             ))
         })
     }

@@ -13,7 +13,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::base::config::AutoCompaction;
 use crate::raft::Consensus;
-use crate::state::apply::{Command, Refusal};
+use crate::raft::Trace;
+use crate::state::apply::Proposal;
+use crate::state::command::Unserved;
+use crate::state::command::{Command, Refusal};
 use crate::state::mvcc::Mvcc;
 
 /// How often the mode by count looks (etcd's).
@@ -26,7 +29,7 @@ const SAMPLE_INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
 const SAMPLES: u32 = 10;
 
 /// Runs until shutdown.
-pub async fn run(mode: AutoCompaction, consensus: Arc<dyn Consensus>, mvcc: Mvcc, shutdown: CancellationToken) {
+pub(crate) async fn run(mode: AutoCompaction, consensus: Arc<dyn Consensus>, mvcc: Mvcc, shutdown: CancellationToken) {
     let interval = match mode {
         AutoCompaction::Off => return,
         AutoCompaction::Periodic(retention) => {
@@ -56,8 +59,9 @@ pub async fn run(mode: AutoCompaction, consensus: Arc<dyn Consensus>, mvcc: Mvcc
 /// Returns whether the store is now compacted up to `revision`.
 async fn compact(consensus: &dyn Consensus, revision: i64) -> bool {
     let request = CompactionRequest { revision, physical: false };
-    match consensus.propose(Command::Compact(request)).await {
-        Ok(applied) => match applied.outcome {
+    let reply = consensus.replicate(Proposal::Command(Command::Compact(request)), &Trace::default()).await;
+    match reply.and_then(|reply| reply.into_outcome().ok_or(Unserved::Timeout)) {
+        Ok(outcome) => match outcome {
             Ok(_) => {
                 tracing::info!(target: "compaction", revision, "completed auto compaction");
                 return true;

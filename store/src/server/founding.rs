@@ -4,28 +4,28 @@ use std::io;
 use std::time::Duration;
 
 use crate::base::config::{ClusterState, Config};
+use crate::base::shell::quoted;
 use crate::offline::backup::directory::highest_revision;
-use crate::offline::recovery::quoted;
 use crate::state::data_dir;
 use crate::state::member::cluster_id;
-use crate::{Options, archive, raft};
+use crate::{archive, raft};
 
 /// Between two tries to read the backups' directory or the archive.
 const RETRY: Duration = Duration::from_secs(2);
 
 /// Whether this start would found a cluster that has backups or an archive.
-pub(crate) fn needs_check(config: &Config, options: &Options) -> bool {
-    (options.backup.directory.is_some() || options.archive.destination.is_some())
+pub(crate) fn needs_check(config: &Config) -> bool {
+    (config.backup.directory.is_some() || config.archive.destination.is_some())
         && config.initial_cluster_state == ClusterState::New
         && !data_dir::has_member(&config.data_dir)
 }
 
 /// Fails with the way to restore if the cluster of these flags has had keys. Waits for as long as that cannot be told.
-pub(crate) async fn check(config: &Config, options: &Options, dial: &raft::Dial) -> Result<(), String> {
+pub(crate) async fn check(config: &Config, dial: &raft::Dial) -> Result<(), String> {
     let members: Vec<u64> = data_dir::founder_ids(config).unwrap_or_default();
     let cluster = cluster_id(&members);
     loop {
-        let found = earlier_data(options, members.clone(), cluster).await;
+        let found = earlier_data(config, members.clone(), cluster).await;
         // A founder may start long after the others. Should it have run before, they reject it.
         if matches!(found, Ok(None)) || raft::has_peer(config, dial, cluster).await {
             return Ok(());
@@ -41,9 +41,9 @@ pub(crate) async fn check(config: &Config, options: &Options, dial: &raft::Dial)
 }
 
 /// The highest revision that this cluster has saved after its first key, and the source to restore it from.
-async fn earlier_data(options: &Options, members: Vec<u64>, cluster: u64) -> io::Result<Option<(i64, String)>> {
-    let directory = options.backup.directory.clone();
-    let settings = options.archive.clone();
+async fn earlier_data(config: &Config, members: Vec<u64>, cluster: u64) -> io::Result<Option<(i64, String)>> {
+    let directory = config.backup.directory.clone();
+    let settings = config.archive.clone();
     archive::detached(move || {
         let backup = directory.map(|path| highest_revision(&path, &members)).transpose()?.flatten();
         let mut found = backup.map(|(revision, path)| (revision, quoted(&path.to_string_lossy())));
@@ -66,7 +66,7 @@ fn refusal(config: &Config, revision: i64, source: &str) -> String {
          `fairlead snapshot restore {source} {} --name {} --initial-advertise-peer-urls {} --initial-cluster {}`. To start an \
          empty store, set a new --initial-cluster-token",
         config.data_dir.display(),
-        crate::offline::recovery::directory_flags(&config.data_dir, config.wal_dir.as_deref()),
+        crate::base::shell::directory_flags(&config.data_dir, config.wal_dir.as_deref()),
         quoted(&config.name),
         quoted(&urls.join(",")),
         quoted(&config.initial_cluster.to_string()),

@@ -1,6 +1,8 @@
 //! The assembled member: its start and stop, its listeners, its HTTP routes and its background tasks.
 
-pub mod auto_compaction;
+pub(crate) mod auto_compaction;
+mod exporter;
+mod fence;
 mod founding;
 pub mod http;
 mod serving;

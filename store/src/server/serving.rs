@@ -10,10 +10,11 @@ use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use super::fence::prepare::Preparer;
 use crate::archive::Health;
-use crate::base::config::{ClientPolicy, Config, Url};
+use crate::base::config::{Config, Url};
 use crate::base::net::tls::{ExpiryMonitor, Server, Side};
-use crate::base::net::{self, Extras, Fabric, Listener, Network, Options, Shortcut};
+use crate::base::net::{self, Fabric, Listener, Network, Options, Shortcut};
 use crate::rpc;
 use crate::server::http;
 
@@ -34,7 +35,6 @@ pub(crate) struct Listeners {
     http: Bound,
     metrics: Bound,
     expiry: Option<ExpiryMonitor>,
-    pub(crate) client_policy: ClientPolicy,
 }
 
 /// What the listeners serve.
@@ -57,11 +57,16 @@ pub(crate) struct Routes {
 
 impl Routes {
     /// The routes of a member; `raft` is what only other members call.
-    pub(crate) fn new(context: &rpc::Context, raft: Router, archive: Arc<Health>) -> Result<Routes, String> {
+    pub(crate) fn new(
+        context: &rpc::Context,
+        preparer: &Arc<Preparer>,
+        raft: Router,
+        archive: Arc<Health>,
+    ) -> Result<Routes, String> {
         let traces = http::Traces::start(context)?;
         let grpc = traces.router(rpc::services(context));
         // On the gRPC port even if HTTP has its own, because that is the one which `--endpoints` names.
-        let fence = rpc::fence::routes(context);
+        let fence = super::fence::routes(context, preparer);
         let clients = http::ClientRouters::new(
             context,
             &grpc,
@@ -104,14 +109,18 @@ impl Listeners {
         let servers = [&peer, &client, &scraped].into_iter().flatten().cloned().collect();
         let peer = for_peers(options("peer", peer));
         // The member ends these listeners itself, once the calls that are left have had their errors.
-        let for_clients = |name, tls| Options { drain: 2 * rpc::Context::DRAIN_MAX, ..options(name, tls) };
+        let for_clients = |name, tls| Options {
+            drain: 2 * rpc::Context::DRAIN_MAX,
+            host_whitelist: config.host_whitelist.clone(),
+            keepalive_min_time: config.grpc_keepalive_min_time,
+            ..options(name, tls)
+        };
         Ok(Listeners {
             peers: bind("--listen-peer-urls", &config.listen_peer_urls, peer)?,
             clients: bind("--listen-client-urls", &config.listen_client_urls, for_clients("client", client.clone()))?,
             http: bind("--listen-client-http-urls", &config.listen_client_http_urls, for_clients("http", client))?,
             metrics: bind("--listen-metrics-urls", &config.listen_metrics_urls, options("metrics", scraped))?,
             expiry: ExpiryMonitor::new(servers, config, metrics),
-            client_policy: ClientPolicy::default(),
         })
     }
 
@@ -122,7 +131,7 @@ impl Listeners {
         tasks: &mut JoinSet<Result<(), E>>,
         stop: &CancellationToken,
     ) {
-        serve(std::mem::replace(&mut self.peers, Bound::Nothing), &routes.peers, Extras::default(), tasks, stop);
+        serve(std::mem::replace(&mut self.peers, Bound::Nothing), &routes.peers, tasks, stop);
         if let Some(expiry) = self.expiry.take() {
             let stop = stop.clone();
             tasks.spawn_boxed(async move {
@@ -139,27 +148,30 @@ impl Listeners {
         tasks: &mut JoinSet<Result<(), E>>,
         stop: &CancellationToken,
     ) {
-        serve(std::mem::replace(&mut self.metrics, Bound::Nothing), &routes.metrics, Extras::default(), tasks, stop);
+        serve(std::mem::replace(&mut self.metrics, Bound::Nothing), &routes.metrics, tasks, stop);
     }
 
     /// Serves clients.
     pub(crate) fn serve_clients<E: Send + 'static>(
-        self,
+        mut self,
         routes: &Routes,
         tasks: &mut JoinSet<Result<(), E>>,
         stop: &CancellationToken,
     ) {
         let clients = if matches!(self.http, Bound::Nothing) { &routes.both } else { &routes.grpc };
-        let extras = |shortcut, released| Extras { policy: self.client_policy.clone(), shortcut, released };
-        serve(self.clients, clients, extras(Some(routes.kv.clone()), Some(routes.released.clone())), tasks, stop);
-        serve(self.http, &routes.http, extras(None, None), tasks, stop);
+        if let Bound::Socket(socket) = &mut self.clients {
+            let (_, options) = &mut **socket;
+            options.shortcut = Some(routes.kv.clone());
+            options.released = Some(routes.released.clone());
+        }
+        serve(self.clients, clients, tasks, stop);
+        serve(self.http, &routes.http, tasks, stop);
     }
 }
 
 fn serve<E: Send + 'static>(
     bound: Bound,
     router: &Router,
-    extras: Extras,
     tasks: &mut JoinSet<Result<(), E>>,
     stop: &CancellationToken,
 ) {
@@ -169,7 +181,7 @@ fn serve<E: Send + 'static>(
         Bound::Socket(bound) => {
             let (listener, options) = *bound;
             tasks.spawn_boxed(async move {
-                net::serve_with(listener, router, options, extras, stop).await;
+                net::serve(listener, router, options, stop).await;
                 Ok(())
             });
         }

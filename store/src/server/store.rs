@@ -9,7 +9,7 @@
 //! Promises: whatever fails in `build` says what, why and what to try, and has lost nothing. Does not: read flags, set up
 //! logging, listen for signals.
 
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use fairlead_task::SpawnBoxed as _;
@@ -19,16 +19,17 @@ use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::base::config::{ClientPolicy, ClusterState, Config};
+use crate::archive;
+use crate::base::config::{ClusterState, Config};
 use crate::base::metrics::Metrics;
 use crate::base::net::{self, Network};
-use crate::base::planted::{self, NamedBug};
+use crate::base::planted::{self, Bug};
 use crate::base::simulated;
 use crate::offline::integrity::Reading;
 use crate::offline::migration;
 use crate::raft::{self, Handle};
 use crate::rpc;
-use crate::rpc::fence::prepare::{self, Preparer};
+use crate::server::fence::prepare::{self, Preparer};
 use crate::server::serving::{Listeners, Routes};
 use crate::server::tasks::{announce, backup, corruption, settle};
 use crate::server::{auto_compaction, founding};
@@ -40,9 +41,8 @@ use crate::state::member::cluster_id;
 use crate::state::mvcc::{self, Mvcc};
 use crate::state::watch::{self, Hub};
 use crate::storage::disk::{self, RESERVE_BYTES_DEFAULT, Reserve};
-use crate::storage::engine::open::rocks_engine;
+use crate::storage::engine::open::{OpenEngine, rocks_engine};
 use crate::storage::log::{self, Log, OpenDisk, RealDisk};
-use crate::{Options, archive};
 
 /// How long the tasks may take to end once Raft stops, and the calls that are left to get their errors.
 const DRAIN_MAX: Duration = Duration::from_millis(300);
@@ -109,16 +109,12 @@ struct Rooms {
     reserve: Reserve,
 }
 
-/// The real seams are shared values, so that a start recognises them and checks their files in read-only mode.
-static REAL_DISK: LazyLock<OpenDisk> =
-    LazyLock::new(|| Arc::new(|folder, fsync| Ok(Arc::new(RealDisk::new(folder, fsync)?))));
-
 /// What a member stands on: replaced where members are simulated.
 pub struct Seams {
-    /// The disk of the raft log, in a folder; `false` never syncs.
-    pub disk: OpenDisk,
-    /// The engine of the state.
-    pub engine: raft::OpenEngine,
+    /// The disk of the raft log, in a folder; `false` never syncs. `None` is the real one, which a start can check in read-only mode.
+    pub disk: Option<OpenDisk>,
+    /// The engine of the state. `None` is RocksDB, which a start can check in read-only mode.
+    pub engine: Option<OpenEngine>,
     /// All randomness: ids, boots, jitter.
     pub rng: StdRng,
     /// How members and clients reach each other.
@@ -133,51 +129,39 @@ impl Seams {
     /// Files, RocksDB, the system's randomness, and a process that aborts.
     #[must_use]
     pub fn real() -> Seams {
-        let disk = Arc::clone(&REAL_DISK);
-        let (log, end) = (log::Config::default(), Arc::new(|_: &str| std::process::abort()));
-        Seams { disk, engine: rocks_engine(), rng: rand::make_rng(), network: Network::Sockets, log, end }
+        Seams {
+            disk: None,
+            engine: None,
+            rng: rand::make_rng(),
+            network: Network::Sockets,
+            log: log::Config::default(),
+            end: Arc::new(|_| std::process::abort()),
+        }
     }
 }
 
 impl Store {
-    /// Opens everything, on files.
-    ///
-    /// # Errors
-    /// [`Error`]: what is wrong, and what to try; nothing has been lost.
-    pub async fn build(config: Config) -> Result<Store, Error> {
-        Store::build_on(config, Seams::real()).await
-    }
-
     /// Opens everything, on `seams`.
     ///
     /// # Errors
-    /// As [`Store::build`].
-    pub async fn build_on(config: Config, seams: Seams) -> Result<Store, Error> {
-        Store::build_with(config, Options::default(), seams).await
-    }
-
-    /// Opens everything, on `seams`, with further settings.
-    ///
-    /// # Errors
-    /// As [`Store::build`].
+    /// [`Error`]: what is wrong, and what to try; nothing has been lost.
     #[fairlead_task::compiled_once]
-    pub async fn build_with(config: Config, options: Options, seams: Seams) -> Result<Store, Error> {
+    pub async fn build(config: Config, seams: Seams) -> Result<Store, Error> {
         let Seams { disk, engine, mut rng, network, log, end } = seams;
-        let auth = Auth::new(&options.auth, StdRng::from_rng(&mut rng));
+        let reading =
+            Reading { disk: disk.clone(), engine: engine.clone(), is_quick: !config.cluster.initial_corrupt_check };
+        let disk = disk.unwrap_or_else(|| Arc::new(|folder, fsync| Ok(Arc::new(RealDisk::new(folder, fsync)?))));
+        let engine = engine.unwrap_or_else(rocks_engine);
+        let auth = Auth::new(&config.auth, StdRng::from_rng(&mut rng));
         let auth = auth.map_err(|reason| Error::Task { what: "setting up auth", reason })?;
         let imported = migration::import_data_dir(&config, &engine).await;
         imported.map_err(|reason| Error::Task { what: "importing etcd's data directory", reason })?;
-        if founding::needs_check(&config, &options) {
+        if founding::needs_check(&config) {
             config.validate_bootstrap().map_err(data_dir::Error::from)?;
-            let checked = founding::check(&config, &options, &dials(&config, &options, &network)?.unary()).await;
+            let checked = founding::check(&config, &dials(&config, &network)?.unary()).await;
             checked.map_err(|reason| Error::Task { what: "founding a cluster", reason })?;
         }
-        let joined = join(&config, &options, &network).await?;
-        let reading = Reading {
-            disk: (!Arc::ptr_eq(&disk, &REAL_DISK)).then(|| Arc::clone(&disk)),
-            engine: (!Arc::ptr_eq(&engine, &rocks_engine())).then(|| Arc::clone(&engine)),
-            is_quick: !options.cluster.initial_corrupt_check,
-        };
+        let joined = join(&config, &network).await?;
         let (flags, incarnation) = (config.clone(), rng.random());
         let dir = simulated::blocking(move || DataDir::open_checked(&flags, incarnation, joined, &reading)).await;
         let dir = dir.map_err(|error| Error::Task { what: "checking the data", reason: error.to_string() })??;
@@ -191,11 +175,11 @@ impl Store {
         let log = open_log(&dir, (&config, log), disk, &reserve, &metrics).await?;
         let opened = raft::open(log, dir.state.clone(), engine).await?;
         dir.finish_creation()?;
-        if options.cluster.force_new_cluster && dir.may_force_new_cluster() {
+        if config.cluster.force_new_cluster && dir.may_force_new_cluster() {
             let urls = config.initial_advertise_peer_urls.iter().map(ToString::to_string).collect();
             opened.force_new_cluster(dir.identity.member, urls, || dir.mark_forced()).await?;
         }
-        dir.record_forced(options.cluster.force_new_cluster)?;
+        dir.record_forced(config.cluster.force_new_cluster)?;
         let past = dir.past()?;
         drop(ballast);
         let (mvcc, writer) = Mvcc::open(opened.engine(), mvcc_config(&config, &metrics, &reserve))?;
@@ -207,24 +191,15 @@ impl Store {
             tables: tables.clone(),
             hub: hub.clone(),
             metrics: metrics.clone(),
+            auth: auth.clone(),
+            reserve: reserve.clone(),
         };
         let membership = membership(&config, &dir);
-        let dials = dials(&config, &options, &network)?;
-        let outside = (raft::Outside { dial: dials.unary(), boot: rng.random(), end }, dials);
-        let rooms = (rooms, auth.clone(), reserve.clone());
-        let running = raft::start_with(&config, &membership, opened, rooms, outside, stop.clone()).await?;
-        let preparer = Arc::new(Preparer::new(&config, membership.incarnation));
-        let extras = rpc::Extras { options, auth, node: Some(running.handle.clone()), preparer };
+        let outside = raft::Outside { dials: dials(&config, &network)?, boot: rng.random(), end };
+        let running = raft::start(&config, &membership, opened, rooms, outside, stop.clone()).await?;
         let rooms = Rooms { compactor: mvcc.compactor(), mvcc, hub, tables, reserve };
-        let context = context(&config, &running, &rooms, metrics, StdRng::from_rng(&mut rng), &stop, extras);
+        let context = context(&config, &running, &rooms, auth, metrics, StdRng::from_rng(&mut rng), &stop);
         Ok(Store { config, membership, running, context, rooms, listeners, stop, past, _dir: dir })
-    }
-
-    /// Applies `policy` to the client listeners.
-    #[must_use]
-    pub fn with_client_policy(mut self, policy: ClientPolicy) -> Store {
-        self.listeners.client_policy = policy;
-        self
     }
 
     /// Resolves once [`Store::run`] serves clients and the member has published itself to its cluster.
@@ -242,8 +217,10 @@ impl Store {
         let (mut tasks, mut clients): (Tasks, Tasks) = Default::default();
         let archiver = archive::Archiver::start(&context, running.feed(), &config)?;
         let members = crate::server::http::peer_routes(&context, Arc::clone(&archiver.health));
+        let preparer = Arc::new(Preparer::new(&config, membership.incarnation));
         let routes = Routes::new(
             &context,
+            &preparer,
             running.peer_routes(&config).into_axum_router().merge(members),
             Arc::clone(&archiver.health),
         );
@@ -253,7 +230,7 @@ impl Store {
         let settling = settle::begin(context.clone(), running.handle.clone(), past);
         listeners.serve_peers(&routes, &mut tasks, &stop);
         spawn_rooms(&mut tasks, &config, &running.handle, rooms, &context.metrics, &stop);
-        tasks.spawn_boxed(rpc::disk_alarm::run_in(context.clone(), Some(config.data_dir.join("member"))).map(Ok));
+        tasks.spawn_boxed(rpc::disk_alarm::run(context.clone(), Some(config.data_dir.join("member"))).map(Ok));
         tasks.spawn_boxed(
             backup::run(
                 context.clone(),
@@ -263,10 +240,10 @@ impl Store {
             )
             .map(Ok),
         );
-        tasks.spawn_boxed(prepare::run(context.clone()).map(Ok));
+        tasks.spawn_boxed(prepare::run(context.clone(), preparer).map(Ok));
         let handle = running.handle.clone();
         let serving = async {
-            let settings = &context.extras().options.cluster;
+            let settings = &context.config.cluster;
             if settings.initial_corrupt_check {
                 let checked = corruption::check_at_start(&context, &handle).await;
                 checked.map_err(|reason| Error::Task { what: "the initial corruption check", reason })?;
@@ -299,7 +276,7 @@ impl Store {
         handle.begin_stop();
         context.stopping().unready.cancel();
         running.step_down().await;
-        if shutdown.is_cancelled() && !planted::is(NamedBug::StopWithoutDrain) {
+        if shutdown.is_cancelled() && !planted::is(Bug::StopWithoutDrain) {
             context.drain(async { while clients.join_next().await.is_some() {} }).await;
             // It may have been a candidate, or a leader may have chosen it before it heard of the stop.
             running.step_down().await;
@@ -332,12 +309,12 @@ async fn removal(handle: &Handle) {
 }
 
 /// The ids for a new data directory in a cluster that exists.
-async fn join(config: &Config, options: &Options, network: &Network) -> Result<Option<data_dir::Joined>, Error> {
+async fn join(config: &Config, network: &Network) -> Result<Option<data_dir::Joined>, Error> {
     if config.initial_cluster_state == ClusterState::New || data_dir::has_member(&config.data_dir) {
         return Ok(None);
     }
     config.validate_bootstrap().map_err(data_dir::Error::from)?;
-    let joined = raft::join(config, &dials(config, options, network)?.unary()).await;
+    let joined = raft::join(config, &dials(config, network)?.unary()).await;
     joined.map_err(|reason| Error::Task { what: "joining the cluster", reason })
 }
 
@@ -351,15 +328,15 @@ fn finished(task: Result<Result<(), Error>, tokio::task::JoinError>) -> Result<(
 }
 
 /// How other members are called.
-fn dials(config: &Config, options: &Options, network: &Network) -> Result<raft::Dials, Error> {
+fn dials(config: &Config, network: &Network) -> Result<raft::Dials, Error> {
     if let Network::InProcess(fabric) = network {
         let fabric = Arc::clone(fabric);
         let dial: raft::Dial = Arc::new(move |url| raft::Way::InProcess(fabric.way(url)));
         return Ok(raft::Dials::of(&dial));
     }
     let connector = net::Connector::new(&config.peer_tls, &config.listen_peer_urls)?;
-    let connector = connector.with_server_name(options.cluster.peer_server_name.clone());
-    let advertised = options.cluster.set_member_local_addr.then_some(&config.initial_advertise_peer_urls[..]);
+    let connector = connector.with_server_name(config.cluster.peer_server_name.clone());
+    let advertised = config.cluster.set_member_local_addr.then_some(&config.initial_advertise_peer_urls[..]);
     let connector = connector.with_source(advertised.and_then(net::source_address));
     Ok(raft::Dials::over(&connector))
 }
@@ -424,13 +401,16 @@ fn context(
     config: &Config,
     running: &raft::Running,
     rooms: &Rooms,
+    auth: Auth,
     metrics: Metrics,
     rng: StdRng,
     stop: &CancellationToken,
-    extras: rpc::Extras,
 ) -> rpc::Context {
     crate::state::quota::warn_if_untested(config.quota_backend_bytes);
-    let parts = rpc::Parts {
+    rpc::Context::new(rpc::Parts {
+        config: config.clone(),
+        auth,
+        node: Some(running.handle.clone()),
         consensus: Arc::new(running.handle.clone()),
         mvcc: rooms.mvcc.clone(),
         hub: rooms.hub.clone(),
@@ -450,8 +430,7 @@ fn context(
         metrics,
         rng: Mutex::new(rng),
         shutdown: stop.clone(),
-    };
-    rpc::Context::with_extras(parts, extras)
+    })
 }
 
 fn spawn_rooms(

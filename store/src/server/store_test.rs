@@ -15,7 +15,7 @@ async fn a_member_that_has_no_membership_yet_is_no_learner() {
         listen_peer_urls: vec![Url::localhost(0)],
         ..Config::default()
     };
-    let store = Store::build(config).await.expect("it is built");
+    let store = Store::build(config, crate::Seams::real()).await.expect("it is built");
     let status = store.running.handle.status();
     assert_eq!((status.last_index, status.learner), (0, false));
     let backup = store.context.confirm_state_is_whole().await.expect_err("an empty state is no backup");
@@ -32,7 +32,7 @@ fn on_free_ports(data_dir: &Path) -> Config {
 
 /// Runs a member until it has committed an entry.
 async fn run_until_ready(config: Config) {
-    let (store, stop) = (Store::build(config).await.unwrap(), CancellationToken::new());
+    let (store, stop) = (Store::build(config, crate::Seams::real()).await.unwrap(), CancellationToken::new());
     let ready = store.ready().map(|()| stop.cancel());
     let run = futures::future::join(store.run(stop.clone()), ready);
     tokio::time::timeout(Duration::from_secs(60), run).await.unwrap().0.unwrap();

@@ -30,7 +30,7 @@ pub enum Error {
 
 /// An alarm's key in `Family::Alarms`: member id and alarm, big-endian. The value is empty.
 #[must_use]
-pub fn key(member: u64, alarm: pb::AlarmType) -> Bytes {
+pub(crate) fn key(member: u64, alarm: pb::AlarmType) -> Bytes {
     let mut key = [0; 12];
     key[..8].copy_from_slice(&member.to_be_bytes());
     key[8..].copy_from_slice(&(alarm as i32).to_be_bytes());
@@ -71,7 +71,7 @@ impl Alarms {
     ///
     /// # Errors
     /// Where the family cannot be read; the alarms are then as they were.
-    pub fn reload(&self, snapshot: &dyn Snapshot) -> Result<(), Error> {
+    pub(crate) fn reload(&self, snapshot: &dyn Snapshot) -> Result<(), Error> {
         let mut loaded = BTreeSet::new();
         let mut malformed = None;
         snapshot.scan(Family::Alarms, &[], None, Direction::Ascending, &mut |key, _| match parse(key) {
@@ -92,12 +92,12 @@ impl Alarms {
     }
 
     /// Marks an alarm active. Whether that is news.
-    pub fn activate(&self, member: u64, alarm: pb::AlarmType) -> bool {
+    pub(crate) fn activate(&self, member: u64, alarm: pb::AlarmType) -> bool {
         self.change(|active| active.insert((member, alarm as i32)))
     }
 
     /// Marks an alarm inactive. Whether that is news.
-    pub fn deactivate(&self, member: u64, alarm: pb::AlarmType) -> bool {
+    pub(crate) fn deactivate(&self, member: u64, alarm: pb::AlarmType) -> bool {
         self.change(|active| active.remove(&(member, alarm as i32)))
     }
 

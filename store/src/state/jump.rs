@@ -10,7 +10,7 @@ use std::io;
 use std::path::Path;
 
 use crate::base::files::replace_file;
-use crate::base::planted::{self, NamedBug};
+use crate::base::planted::{self, Bug};
 use crate::base::time::Time;
 
 /// More than the revisions that a store makes after its last backup.
@@ -44,7 +44,7 @@ impl Jump {
         // 100,000 a second have 14 digits until 2057. A store that has more digits has counted microseconds.
         let short = (microseconds - SHORT_COUNT_FROM) / 10;
         let clock = if known < SHORT_REVISIONS_END { short } else { microseconds };
-        let to = if planted::is(NamedBug::BumpOvertakesClock) {
+        let to = if planted::is(Bug::BumpOvertakesClock) {
             clock.max(known + STEP)
         } else if short > STEP && clock > known {
             clock

@@ -1,9 +1,9 @@
 //! The replicated state machine: its commands, its tables, and `apply`, which alone writes them.
 
-pub mod alarm;
+pub(crate) mod alarm;
 pub mod apply;
 pub mod auth;
-pub(crate) mod command;
+pub mod command;
 pub mod data_dir;
 pub mod fence;
 pub mod formats;

@@ -8,10 +8,10 @@ use fairlead_proto::served::etcdserverpb as pb;
 use pb::request_op::Request;
 
 /// The quota where the flag is 0: etcd's default.
-pub const DEFAULT_BYTES: i64 = 2 * 1024 * 1024 * 1024;
+pub(crate) const DEFAULT_BYTES: i64 = 2 * 1024 * 1024 * 1024;
 
 /// The largest size at which `make large` tests a member. A higher quota gets one warning, and is no error.
-pub const SUGGESTED_BYTES_MAX: i64 = 100_000_000_000;
+pub(crate) const SUGGESTED_BYTES_MAX: i64 = 100_000_000_000;
 
 pub(crate) fn warn_if_untested(bytes: i64) {
     if bytes > SUGGESTED_BYTES_MAX {
@@ -68,19 +68,19 @@ impl Quota {
 
 /// What a put costs.
 #[must_use]
-pub fn put_cost(put: &pb::PutRequest) -> i64 {
+pub(crate) fn put_cost(put: &pb::PutRequest) -> i64 {
     PUT_OVERHEAD_BYTES + length(&put.key) + length(&put.value)
 }
 
 /// What a lease costs.
 #[must_use]
-pub fn lease_cost() -> i64 {
+pub(crate) fn lease_cost() -> i64 {
     LEASE_BYTES
 }
 
 /// What a transaction costs: its dearer branch, nested ones included. 0 where no branch puts.
 #[must_use]
-pub fn txn_cost(txn: &pb::TxnRequest) -> i64 {
+pub(crate) fn txn_cost(txn: &pb::TxnRequest) -> i64 {
     branch_cost(&txn.success).max(branch_cost(&txn.failure))
 }
 

@@ -20,10 +20,10 @@ pub use self::space::require_space;
 use crate::base::simulated;
 
 /// How often the device is asked.
-pub const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Bytes kept free where the configuration says nothing: two log segments, a flush of the state and room to compact.
-pub const RESERVE_BYTES_DEFAULT: u64 = 256 * 1024 * 1024;
+pub(crate) const RESERVE_BYTES_DEFAULT: u64 = 256 * 1024 * 1024;
 
 /// A small device keeps a twentieth, but this much up to a quarter: a compaction frees whole files, and first copies from them.
 const SMALL_RESERVE_BYTES: u64 = 64 << 20;
@@ -86,7 +86,7 @@ impl Reserve {
     }
 
     /// A write waits for space (`true`), or goes on: the log knows before the device is asked again.
-    pub fn starving(&self, starving: bool) {
+    pub(crate) fn starving(&self, starving: bool) {
         self.shared.starving.store(starving, Ordering::Release);
         if starving {
             self.shared.low.send_if_modified(|was| !std::mem::replace(was, true));

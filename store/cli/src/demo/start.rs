@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::{Context, bail, ensure};
 use fairlead_chaos_tests::cluster::process::{Certificates, Cluster, Config, Target};
-use fairlead_store::offline::recovery::quoted;
+use fairlead_store::base::shell::quoted;
 use futures::future::try_join_all;
 
 use super::{Args, Clients, Extension, Screen};

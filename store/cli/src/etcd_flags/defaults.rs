@@ -56,7 +56,7 @@ mod tests {
             "--metrics=all",
         ] {
             let serve = serve(flag, "");
-            assert_eq!(serve.config, Config::default(), "{flag}");
+            crate::etcd_flags::etcd_flags_test::assert_default(&serve.config, flag);
             assert!(matches!(serve.notices[0], Notice::Defaulted { .. }), "{flag}");
         }
         let never = serve("--auto-compaction-mode=revision --auto-compaction-retention=5m", "");

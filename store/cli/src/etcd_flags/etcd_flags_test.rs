@@ -116,11 +116,18 @@ fn flags() -> impl Iterator<Item = &'static table::Flag> {
         .filter(|flag| !matches!(flag.name, "version" | "config-file" | "config"))
 }
 
+/// Asserts the store's defaults, apart from the sections that `options` reads and the rate of pings, which have etcd's.
+pub(super) fn assert_default(config: &Config, case: &str) {
+    let Config { archive, auth, backup, cluster, http, grpc_keepalive_min_time, .. } = config.clone();
+    let expected = Config { archive, auth, backup, cluster, http, grpc_keepalive_min_time, ..Config::default() };
+    assert_eq!(format!("{config:?}"), format!("{expected:?}"), "{case}");
+}
+
 /// Everything that the settings decide.
-fn outcome(Serve { config, options, client_policy, discovery, lock_memory, logging, .. }: &Serve) -> String {
+fn outcome(Serve { config, discovery, lock_memory, logging, .. }: &Serve) -> String {
     // An error names the source of its setting, which differs between the forms.
     let discovery = discovery.as_ref().map_err(drop);
-    format!("{config:?} {options:?} {client_policy:?} {discovery:?} {lock_memory} {logging:?}")
+    format!("{config:?} {discovery:?} {lock_memory} {logging:?}")
 }
 
 #[test]
@@ -203,7 +210,7 @@ fn names_are_unique_and_defaults_are_values() {
 #[test]
 fn without_settings_it_is_one_member_on_etcds_ports() {
     let serve = serve(&[], &[], "");
-    assert_eq!(serve.config, Config::default());
+    assert_default(&serve.config, "");
     assert_eq!(serve.notices, []);
     assert_eq!(serve.logging.outputs, [LogOutput::Stderr]);
     assert_eq!(serve.config.initial_cluster.to_string(), "default=http://localhost:2380");
@@ -326,7 +333,7 @@ fn set_member_local_addr_is_an_alpha_gate() {
         [("SetMemberLocalAddr=true", true), ("AllAlpha=true", true), ("SetMemberLocalAddr=false,AllAlpha=true", false)]
     {
         let serve = serve(&[&format!("--feature-gates={gates}")], &[], "");
-        assert_eq!((serve.options.cluster.set_member_local_addr, serve.notices), (is_on, Vec::new()));
+        assert_eq!((serve.config.cluster.set_member_local_addr, serve.notices), (is_on, Vec::new()));
     }
 }
 
@@ -390,7 +397,7 @@ peer-transport-security:
 #[test]
 fn the_files_path_may_come_from_a_variable() {
     match parse_all(&[], &[("ETCD_CONFIG_FILE", FILE)], "").unwrap() {
-        Request::Serve(serve) => assert_eq!(serve.config, Config::default()),
+        Request::Serve(serve) => assert_default(&serve.config, ""),
         other => panic!("{other:?}"),
     }
     let error = parse_all(&["--config-file=/none"], &[], "").unwrap_err();

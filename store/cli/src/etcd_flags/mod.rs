@@ -31,8 +31,7 @@ mod value;
 use std::ffi::OsString;
 use std::path::Path;
 
-use fairlead_store::Options;
-use fairlead_store::base::config::{ClientPolicy, Config, Invalid};
+use fairlead_store::base::config::{Config, Invalid};
 
 pub(crate) use connection::Connection;
 pub(crate) use discovery::Discovery;
@@ -61,10 +60,6 @@ pub(crate) enum Request {
 pub(crate) struct Serve {
     /// The store's settings, valid.
     pub(crate) config: Config,
-    /// Its further settings.
-    pub(crate) options: Options,
-    /// What the client listeners require of clients.
-    pub(crate) client_policy: ClientPolicy,
     /// How a first start finds the other members. An error does not prevent the restart of a member that has its data directory.
     pub(crate) discovery: Result<Option<Discovery>, Invalid>,
     /// Whether the process's memory is kept out of swap.
@@ -126,12 +121,12 @@ pub(crate) fn parse(
         empty_file = file.sources().is_empty().then(|| path.clone());
         precedence::merge(&mut settings, file, &path).map_err(Error::Setting)?;
     }
-    let (config, logging) = settings.to_config().map_err(Error::Setting)?;
+    let (mut config, logging) = settings.to_config().map_err(Error::Setting)?;
     if let Some(path) = empty_file {
         settings.note(Notice::EmptyFile { path, data_dir: config.data_dir.clone() });
     }
-    let client_policy = settings.client_policy().map_err(Error::Setting)?;
-    let options = options::read(&settings).map_err(Error::Setting)?;
+    settings.read_client_policy(&mut config).map_err(Error::Setting)?;
+    options::read(&settings, &mut config).map_err(Error::Setting)?;
     let lock_memory = settings.flag("memory-mlock").map_err(Error::Setting)?;
     let discovery = discovery::read(&settings);
     discovery::note_unused(&mut settings);
@@ -139,7 +134,7 @@ pub(crate) fn parse(
     logging::note_old_logger(&mut settings);
     let launch = Launch::new(args, &environment, &settings);
     let (has_file, notices) = (settings.path("config-file").is_some(), settings.into_notices());
-    let serve = Serve { config, options, client_policy, discovery, lock_memory, has_file, launch, logging, notices };
+    let serve = Serve { config, discovery, lock_memory, has_file, launch, logging, notices };
     Ok(Request::Serve(Box::new(serve)))
 }
 

@@ -34,7 +34,7 @@ const ACCESS: &[Row] = &[
     ("tls-min-version", &["TLS1.2", "TLS1.3"], |it| format!("{:?}", it.config.client_tls.min_version)),
     ("peer-skip-client-san-verification", BOOLEANS, |it| it.config.peer_tls.skip_client_san_verification.to_string()),
     ("unsafe-no-fsync", BOOLEANS, |it| it.config.unsafe_no_fsync.to_string()),
-    ("force-new-cluster", BOOLEANS, |it| it.options.cluster.force_new_cluster.to_string()),
+    ("force-new-cluster", BOOLEANS, |it| it.config.cluster.force_new_cluster.to_string()),
 ];
 /// The first three are among those that `member add` prints.
 const FOUNDING: &[Row] = &[

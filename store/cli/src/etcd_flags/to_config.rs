@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use fairlead_gocompat::nearest;
 use fairlead_store::base::config::{
-    AutoCompaction, ClientPolicy, ClusterState, Config, InitialCluster, Invalid, Limits, MetricsLevel, Tls, TlsVersion,
-    duration,
+    AutoCompaction, ClusterState, Config, InitialCluster, Invalid, Limits, MetricsLevel, Tls, TlsVersion, duration,
 };
 
 use super::logging::Logging;
@@ -79,19 +78,19 @@ impl Settings {
             warning_apply_duration: self.time("warning-apply-duration")?,
             warning_unary_request_duration: self.time("warning-unary-request-duration")?,
             unsafe_no_fsync: self.flag("unsafe-no-fsync")?,
+            ..Config::default()
         };
         config.validate()?;
         Ok((config, logging))
     }
 
-    pub(super) fn client_policy(&self) -> Result<ClientPolicy, Invalid> {
-        let mut policy = ClientPolicy::default();
-        policy.host_whitelist = self.list("host-whitelist");
-        if policy.host_whitelist.iter().any(|host| host == "*") {
-            policy.host_whitelist.clear();
+    pub(super) fn read_client_policy(&self, config: &mut Config) -> Result<(), Invalid> {
+        config.host_whitelist = self.list("host-whitelist");
+        if config.host_whitelist.iter().any(|host| host == "*") {
+            config.host_whitelist.clear();
         }
-        policy.keepalive_min_time = self.time("grpc-keepalive-min-time")?;
-        Ok(policy)
+        config.grpc_keepalive_min_time = self.time("grpc-keepalive-min-time")?;
+        Ok(())
     }
 
     fn client_tls(&self) -> Result<Tls, Invalid> {

@@ -16,9 +16,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use fairlead_store::base::config::{ClientPolicy, Config, ETCD_VERSION};
+use fairlead_store::base::config::{Config, ETCD_VERSION};
 use fairlead_store::state::data_dir;
-use fairlead_store::{Options, Seams, Store};
+use fairlead_store::{Seams, Store};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -67,9 +67,8 @@ pub fn flag_error(args: Vec<OsString>) -> Option<String> {
 }
 
 fn run_server(serve: Serve) -> anyhow::Result<u8> {
-    let Serve { config, mut options, client_policy, discovery, lock_memory, has_file, launch, logging, notices } =
-        serve;
-    options.etcd_settings = Some(launch.into_source());
+    let Serve { mut config, discovery, lock_memory, has_file, launch, logging, notices } = serve;
+    config.etcd_settings = Some(launch.into_source());
     let discovery = match discovery {
         Err(_) if data_dir::has_member(&config.data_dir) => None,
         discovery => discovery?,
@@ -103,7 +102,7 @@ fn run_server(serve: Serve) -> anyhow::Result<u8> {
     let runtime = runtime("store")?;
     let ending = if systemd::is_supervising() || std::process::id() == 1 { Ending::Success } else { Ending::Signal };
     let shutdown = Shutdown::listen_with(SHUTDOWN_MAX, ending).context("cannot listen for signals")?;
-    let result = runtime.block_on(serve_store(config, options, client_policy, discovery, has_file, shutdown.token()));
+    let result = runtime.block_on(serve_store(config, discovery, has_file, shutdown.token()));
     if let Err(error) = &result {
         tracing::error!(error = describe(error), "the store exited with an error");
     }
@@ -142,21 +141,19 @@ fn offer_failpoints() -> anyhow::Result<()> {
 /// Builds the store and runs it until `shutdown`: the one place where the store is plugged in.
 async fn serve_store(
     mut config: Config,
-    mut options: Options,
-    policy: ClientPolicy,
     discovery: Option<Discovery>,
     has_file: bool,
     shutdown: CancellationToken,
 ) -> anyhow::Result<()> {
     if let Some(discovery) = discovery {
-        let discovered = shutdown.run_until_cancelled(bootstrap::discover(&discovery, &mut config, &mut options)).await;
+        let discovered = shutdown.run_until_cancelled(bootstrap::discover(&discovery, &mut config)).await;
         let Some(discovered) = discovered else { return Ok(()) };
         discovered?;
     }
     let [unstarted, without_file] =
         [etcd_flags::UNSTARTED, etcd_flags::WITHOUT_FILE].map(|it| config.data_dir.join(it));
     let is_founding = data_dir::occupant(&config.data_dir) == data_dir::Occupant::Nothing;
-    let store = Store::build_with(config, options, Seams::real()).await?.with_client_policy(policy);
+    let store = Store::build(config, Seams::real()).await?;
     // If they stay, they only make the next start's checks stricter.
     std::fs::remove_file(unstarted).ok();
     if has_file {

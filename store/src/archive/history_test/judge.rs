@@ -7,7 +7,8 @@ use rand::RngExt as _;
 
 use super::World;
 use super::site::{INTERVAL, RETENTION, Site};
-use crate::archive::{Archive, Extracted, Point, ReadOptions, Time};
+use crate::archive::{Archive, Extracted, Point, ReadOptions};
+use crate::base::time::Time;
 use crate::offline::migration;
 use crate::state::mvcc::{self, Mvcc};
 use crate::storage::engine::mem::MemEngine;
@@ -18,7 +19,7 @@ const LAG_MICROSECONDS: i64 = 2 * INTERVAL.as_micros() as i64 + 13_000_000;
 impl World {
     pub(super) fn open(&self, timeline: Option<String>) -> std::io::Result<Archive> {
         let options = ReadOptions { keys: self.keys.clone(), timeline, progress: None };
-        let mut archive = Archive::open_with(self.ground.archive.clone(), options)?;
+        let mut archive = Archive::open(self.ground.archive.clone(), options)?;
         archive.now = self.now();
         Ok(archive)
     }

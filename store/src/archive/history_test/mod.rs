@@ -22,7 +22,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use self::cluster::{Restored, State, Truth};
 use self::site::{Ground, Site};
 use super::{Keys, Point, Time, envelope};
-use crate::base::planted::{NamedBug, any_on_this_thread};
+use crate::base::planted::{Bug, on_this_thread};
 use crate::base::simulated;
 
 const EVENTS: usize = 7;
@@ -272,13 +272,13 @@ impl World {
     }
 }
 
-fn history(seed: u64, bug: Option<NamedBug>) -> Result<Tally, String> {
+fn history(seed: u64, bug: Option<Bug>) -> Result<Tally, String> {
     in_world(seed, bug, |world| Box::pin(world.run()))
 }
 
 type Script = fn(&mut World) -> LocalBoxFuture<'_, Result<(), String>>;
 
-fn in_world(seed: u64, bug: Option<NamedBug>, script: Script) -> Result<Tally, String> {
+fn in_world(seed: u64, bug: Option<Bug>, script: Script) -> Result<Tally, String> {
     let run = async move || {
         let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
         let keys = if seed % 10 == 1 { envelope::tests::new_keys() } else { Keys::default() };
@@ -295,7 +295,7 @@ fn in_world(seed: u64, bug: Option<NamedBug>, script: Script) -> Result<Tally, S
     };
     let thread = std::thread::spawn(move || {
         simulated::this_thread(seed);
-        any_on_this_thread(bug.map(Into::into));
+        on_this_thread(bug);
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap().block_on(run())
     });
     thread.join().unwrap_or_else(|_| Err("it has panicked".to_owned()))
@@ -323,10 +323,10 @@ fn every_restore_of_an_operator_s_history_is_right_or_rightly_refused() {
 fn the_histories_find_each_planted_bug() {
     // Each search begins at a seed near one that finds its bug.
     for (bug, first, sign) in [
-        (NamedBug::BumpOvertakesClock, 11, "the revision went back"),
-        (NamedBug::ArchiveTrustsItself, 1, "was not reported"),
-        (NamedBug::TimeOrdersFiles, 0, "the cluster had revision"),
-        (NamedBug::CopyContinuesTimeline, 0, "after a copy"),
+        (Bug::BumpOvertakesClock, 11, "the revision went back"),
+        (Bug::ArchiveTrustsItself, 1, "was not reported"),
+        (Bug::TimeOrdersFiles, 0, "the cluster had revision"),
+        (Bug::CopyContinuesTimeline, 0, "after a copy"),
     ] {
         let finds = |seed: &u64| history(*seed, Some(bug)).is_err_and(|error| error.contains(sign));
         let seed = (first..first + 40).find(finds);

@@ -13,9 +13,10 @@ use super::cluster::{Cluster, Machine, Process, State, Truth};
 use crate::archive::agreement::Wishes;
 use crate::archive::metrics::Metrics;
 use crate::archive::record::{Record, Retention};
+use crate::archive::record_cache;
 use crate::archive::task::{Member, Target};
-use crate::archive::{Time, ledger};
 use crate::base::simulated;
+use crate::base::time::Time;
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(2);
 const BACKUP_INTERVAL: Duration = Duration::from_secs(40);
@@ -104,7 +105,7 @@ impl Site {
             id: 0,
             clock: crate::base::time::clock::Clock::default(),
         };
-        ledger::decode(&crate::archive::host::Host::record(&process))
+        record_cache::decode(&crate::archive::host::Host::record(&process))
     }
 
     /// The timeline that is its own.

@@ -14,14 +14,14 @@ use super::agreement::Votes;
 use super::backups::Backups;
 use super::boot::{Boot, Pause};
 use super::catalog::{Kind, Part, Timeline};
+use super::clock_jumps::ClockJumpDetector;
 use super::integrity::Integrity;
-use super::ledger::{self, Ledger};
 use super::record::Record;
+use super::record_cache::{self, RecordCache};
 use super::report::Newest;
 use super::resume::{self, Found, Past};
 use super::retention::Swept;
 use super::task::Member;
-use super::witness::Witness;
 use crate::storage::log::Entry;
 
 /// A writer that was paused for so long checks the timeline first: its machine may have been reverted to a snapshot.
@@ -32,7 +32,7 @@ const UNGUARDED_MAX: Duration = Duration::from_secs(60);
 
 /// What a process keeps from one term to the next.
 pub(super) struct Lasting {
-    pub(super) ledger: Ledger,
+    pub(super) record_cache: RecordCache,
     /// The first term in which this process has heard from a leader.
     pub(super) first_led: Option<u64>,
     backups: Backups,
@@ -41,7 +41,12 @@ pub(super) struct Lasting {
 
 impl Lasting {
     pub(super) fn new() -> Lasting {
-        Lasting { ledger: Ledger::new(), first_led: None, backups: Backups::default(), integrity: Integrity::default() }
+        Lasting {
+            record_cache: RecordCache::new(),
+            first_led: None,
+            backups: Backups::default(),
+            integrity: Integrity::default(),
+        }
     }
 }
 
@@ -58,10 +63,10 @@ pub(super) struct Writer {
     /// The entries after `head`, and their bytes.
     pending: Vec<Entry>,
     pending_bytes: usize,
-    /// It has taken the times of the first `witnessed` pending entries.
-    witness: Witness,
-    witnessed: usize,
-    /// Until the witness has come to this writer's own clock: the boot of the writer before, and what lies between the two.
+    /// It has taken the times of the first `scanned` pending entries.
+    detector: ClockJumpDetector,
+    scanned: usize,
+    /// Until the detector has come to this writer's own clock: the boot of the writer before, and what lies between the two.
     earlier: Option<(Option<Boot>, Pause)>,
     /// When this writer began its last upload of a segment.
     uploaded: Option<Instant>,
@@ -86,19 +91,20 @@ fn nothing_before((end, revision): (u64, i64), time: Time) -> Part {
 
 impl Writer {
     pub(super) async fn resume(member: &Member, term: u64, lasting: &mut Lasting, votes: &Votes) -> io::Result<Writer> {
-        let (host, is_replicated) = (&*member.host, ledger::is_replicated(&*member.host));
-        let past = Past { ledger: &mut lasting.ledger, first_led: lasting.first_led };
+        let (host, is_replicated) = (&*member.host, record_cache::is_replicated(&*member.host));
+        let past = Past { record_cache: &mut lasting.record_cache, first_led: lasting.first_led };
         let Found { timeline, head, published, .. } = resume::take_over(member, term, past, votes).await?;
-        let witness =
-            head.as_ref().map(|(part, header)| Witness::after(part.end, part.time, header.history.applied.term));
-        let (record, now) = (lasting.ledger.present(), Instant::now());
+        let detector = head
+            .as_ref()
+            .map(|(part, header)| ClockJumpDetector::after(part.end, part.time, header.history.applied.term));
+        let (record, now) = (lasting.record_cache.present(), Instant::now());
         let head = head.map_or_else(|| nothing_before((record.end, record.revision), host.now()), |(part, _)| part);
         host.keep_from(head.end);
         let boot = published.as_ref().and_then(|it| it.boot.clone());
         let has_majority_clock = votes.0.len() > 2 && votes.clock_offset().is_some();
         let pause = Boot::pause(boot.as_ref(), Boot::of(host).as_ref(), has_majority_clock);
-        let mut witness = witness.unwrap_or_default();
-        witness.expects_step = matches!(pause, Pause::Step(_));
+        let mut detector = detector.unwrap_or_default();
+        detector.expects_step = matches!(pause, Pause::Step(_));
         let mut writer = Writer {
             term,
             is_replicated,
@@ -107,8 +113,8 @@ impl Writer {
             archived: (record.end, record.revision),
             pending: Vec::new(),
             pending_bytes: 0,
-            witness,
-            witnessed: 0,
+            detector,
+            scanned: 0,
             earlier: Some((boot, pause)),
             uploaded: None,
             uploads: [published.map(|it| it.upload), None],
@@ -123,7 +129,7 @@ impl Writer {
         };
         lasting.integrity.resume(member, &record);
         member.health.update(|it| it.timeline = Some(record.timeline));
-        writer.take_listing(member, &mut lasting.ledger).await?;
+        writer.take_listing(member, &mut lasting.record_cache).await?;
         Ok(writer)
     }
 
@@ -131,7 +137,7 @@ impl Writer {
     pub(super) fn is_current(&self, member: &Member, term: Option<u64>) -> bool {
         let is_fresh = || self.listed.elapsed() < UNGUARDED_MAX && !self.was_paused(member);
         term.is_none_or(|term| term == self.term)
-            && self.is_replicated == ledger::is_replicated(&*member.host)
+            && self.is_replicated == record_cache::is_replicated(&*member.host)
             && (self.is_replicated || is_fresh())
     }
 
@@ -140,8 +146,8 @@ impl Writer {
     }
 
     /// The record with what only the writer knows.
-    fn record(&self, ledger: &Ledger) -> Record {
-        Record { end: self.archived.0, revision: self.archived.1, ..ledger.present() }
+    fn record(&self, record_cache: &RecordCache) -> Record {
+        Record { end: self.archived.0, revision: self.archived.1, ..record_cache.present() }
     }
 
     /// Does what is due. With `is_last`, nothing waits for its interval, and nothing begins. Returns `false` if another process
@@ -153,40 +159,40 @@ impl Writer {
         votes: &Votes,
         is_last: bool,
     ) -> io::Result<bool> {
-        let Lasting { ledger, backups, integrity, .. } = lasting;
-        if !self.guard(member, ledger, votes, is_last).await? {
+        let Lasting { record_cache, backups, integrity, .. } = lasting;
+        if !self.guard(member, record_cache, votes, is_last).await? {
             return Ok(false);
         }
         self.stepped = member.host.now();
         if !is_last {
             // Before any upload, because a full destination gets room only from expiry.
-            self.keep_up(member, ledger, (backups, integrity), votes).await?;
-            self.report(member, ledger);
+            self.keep_up(member, record_cache, (backups, integrity), votes).await?;
+            self.report(member, record_cache);
         }
         let (uploaded, has_changes) = (self.uploaded, !member.interval.is_zero());
         if has_changes {
             let is_due = is_last || self.uploaded.is_none_or(|at| at.elapsed() >= member.interval);
-            while !self.upload_changes(member, ledger, is_due).await? && is_last {}
+            while !self.upload_changes(member, record_cache, is_due).await? && is_last {}
         }
-        if !self.publish(member, ledger, votes, is_last).await? {
+        if !self.publish(member, record_cache, votes, is_last).await? {
             return Ok(false);
         }
         // With segments only after an upload, so that no backup is prepared for a destination that is down.
         if !is_last && (!has_changes || self.uploaded != uploaded) {
-            self.back_up(member, ledger, backups, has_changes).await?;
+            self.back_up(member, record_cache, backups, has_changes).await?;
         }
-        self.report(member, ledger);
+        self.report(member, record_cache);
         Ok(true)
     }
 
     async fn back_up(
         &mut self,
         member: &Member,
-        ledger: &mut Ledger,
+        record_cache: &mut RecordCache,
         backups: &mut Backups,
         has_changes: bool,
     ) -> io::Result<()> {
-        let (record, end) = (self.record(ledger), has_changes.then_some(self.head.end));
+        let (record, end) = (self.record(record_cache), has_changes.then_some(self.head.end));
         end.inspect(|end| backups.report_gap(member, &self.timeline, *end));
         if backups.is_due(member, &self.timeline, &record, end) && member.host.has_quorum().await {
             // Within a gap, no segment would continue the backup, and another would be needed at once.
@@ -195,14 +201,14 @@ impl Writer {
             }
             if !has_changes {
                 let marker = nothing_before((member.host.position().await?.0, 0), member.host.now());
-                self.upload(member, ledger, marker, false).await?;
+                self.upload(member, record_cache, marker, false).await?;
             }
             backups.begin(member, &self.timeline.name, self.is_replicated.then_some(record.recipients));
         }
         Ok(())
     }
 
-    fn report(&self, member: &Member, ledger: &Ledger) {
+    fn report(&self, member: &Member, record_cache: &RecordCache) {
         let newest = self.timeline.backups.last().map(|backup| {
             let chain = self.timeline.chain(backup);
             // The head has the present clock's time, also if an earlier file has a wrong one.
@@ -210,7 +216,7 @@ impl Writer {
             Newest { revision: chain.revision, time, is_whole: chain.end >= self.archived.0 }
         });
         member.metrics.show(newest);
-        let keys = match ledger.agreed().zip(self.timeline.backups.last()) {
+        let keys = match record_cache.agreed().zip(self.timeline.backups.last()) {
             Some((record, backup)) => record.keys_from(backup.end).map(<[String]>::to_vec),
             None => Some(Vec::new()),
         };

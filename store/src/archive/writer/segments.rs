@@ -6,16 +6,16 @@ use tokio::time::Instant;
 
 use super::super::boot::Pause;
 use super::super::catalog::Part;
-use super::super::ledger::Ledger;
 use super::super::record::Break;
+use super::super::record_cache::RecordCache;
 use super::super::segment::{FULL_BYTES, Segment, entry_bytes};
 use super::super::task::{Member, detached};
 use super::{Writer, nothing_before};
-use crate::base::planted::{self, NamedBug};
+use crate::base::planted::{self, Bug};
 use crate::base::time::clock::SKEW_MAX;
 use crate::raft;
-use crate::state::apply::VERSION;
 use crate::state::apply::stamp::Stamp;
+use crate::state::command::VERSION;
 use crate::storage::log::Entry;
 
 /// So many bytes do not wait for the interval.
@@ -39,7 +39,7 @@ impl Writer {
     pub(super) async fn upload_changes(
         &mut self,
         member: &Member,
-        ledger: &mut Ledger,
+        record_cache: &mut RecordCache,
         is_due: bool,
     ) -> io::Result<bool> {
         let (host, began) = (&*member.host, member.host.now());
@@ -51,14 +51,14 @@ impl Writer {
             host.keep_from(applied);
             self.head = nothing_before((applied, revision), host.now());
         }
-        let mut witness = self.witness;
-        if let Some(jump) = self.next_jump(member, applied, &mut witness) {
-            if self.witnessed > 0 {
-                self.upload_entries(member, ledger, self.witnessed, None).await?;
+        let mut detector = self.detector;
+        if let Some(jump) = self.next_jump(member, applied, &mut detector) {
+            if self.scanned > 0 {
+                self.upload_entries(member, record_cache, self.scanned, None).await?;
             }
-            self.record_break(member, ledger, jump).await?;
+            self.record_break(member, record_cache, jump).await?;
             // An entry at the jump is taken again, which changes nothing.
-            self.witness = witness;
+            self.detector = detector;
             return Ok(false);
         }
         let is_exact = self.head.end + self.pending.len() as u64 == applied;
@@ -66,7 +66,7 @@ impl Writer {
             return Ok(true);
         }
         let exact = is_exact.then_some((revision, is_current.then_some(began)));
-        self.upload_entries(member, ledger, self.pending.len(), exact).await?;
+        self.upload_entries(member, record_cache, self.pending.len(), exact).await?;
         Ok(is_exact)
     }
 
@@ -86,37 +86,42 @@ impl Writer {
         }
     }
 
-    /// Shows the witness all times up to the next jump. `after` gets its state behind that jump.
-    fn next_jump(&mut self, member: &Member, applied: u64, after: &mut super::Witness) -> Option<Break> {
-        while let Some(entry) = self.pending.get(self.witnessed) {
+    /// Shows the detector all times up to the next jump. `after` gets its state behind that jump.
+    fn next_jump(&mut self, member: &Member, applied: u64, after: &mut super::ClockJumpDetector) -> Option<Break> {
+        while let Some(entry) = self.pending.get(self.scanned) {
             let jump = Stamp::of(&entry.payload).and_then(|it| after.entry(entry.id.index, entry.id.term, it.time));
             if jump.is_some() {
                 return jump;
             }
-            (self.witness, self.witnessed) = (*after, self.witnessed + 1);
+            (self.detector, self.scanned) = (*after, self.scanned + 1);
         }
         if self.head.end + self.pending.len() as u64 == applied && member.host.status().leading == Some(self.term) {
             let jump = after.tick(applied, self.term, member.host.now());
             if jump.is_some() {
                 return jump;
             }
-            (self.witness, self.earlier) = (*after, None);
+            (self.detector, self.earlier) = (*after, None);
         }
         None
     }
 
-    async fn record_break(&mut self, member: &Member, ledger: &mut Ledger, mut jump: Break) -> io::Result<()> {
+    async fn record_break(
+        &mut self,
+        member: &Member,
+        record_cache: &mut RecordCache,
+        mut jump: Break,
+    ) -> io::Result<()> {
         if let Some((_, pause)) = &self.earlier {
             if let Pause::Step(set_by) = *pause {
                 (jump.is_step, jump.set_by) = (true, set_by);
             }
             jump.is_unproven = *pause == Pause::Unknown && jump.before < jump.after;
         }
-        let mut record = self.record(ledger);
+        let mut record = self.record(record_cache);
         // An earlier leader may have recorded it, and not uploaded the segment.
         if !record.breaks.iter().any(|it| it.index == jump.index && it.after.distance(jump.after) <= SKEW_MAX) {
             record.add_break(jump);
-            ledger.store(&*member.host, record).await?;
+            record_cache.store(&*member.host, record).await?;
             if jump.after < jump.before {
                 tracing::warn!(target: "archive", from = %jump.before, to = %jump.after, "the leaders' clock went back; a restore may not find these times");
             }
@@ -130,7 +135,7 @@ impl Writer {
     async fn upload_entries(
         &mut self,
         member: &Member,
-        ledger: &mut Ledger,
+        record_cache: &mut RecordCache,
         count: usize,
         exact: Option<(i64, Option<super::Time>)>,
     ) -> io::Result<()> {
@@ -140,16 +145,16 @@ impl Writer {
         let at_least = || stamps.iter().flatten().map(|it| it.revision).fold(self.head.revision, i64::max);
         let (first, revision) = (self.head.end, exact.map_or_else(at_least, |it| it.0));
         if first > self.archived.0 {
-            let mut record = self.record(ledger);
+            let mut record = self.record(record_cache);
             record.add_gap(self.archived.0, first);
             record.end = first;
-            ledger.store(&*member.host, record).await?;
+            record_cache.store(&*member.host, record).await?;
             self.archived.0 = first;
         }
         let part = Part { first, end: first + count as u64, time, revision: revision.max(1), ..self.head };
-        self.upload(member, ledger, part, exact.is_some()).await?;
+        self.upload(member, record_cache, part, exact.is_some()).await?;
         self.pending_bytes -= self.pending.drain(..count).map(|it| entry_bytes(&it)).sum::<usize>();
-        self.witnessed -= count;
+        self.scanned -= count;
         self.archived = self.archived.max((part.end, revision));
         member.host.set_archived(part.end);
         Ok(())
@@ -159,16 +164,16 @@ impl Writer {
     pub(super) async fn upload(
         &mut self,
         member: &Member,
-        ledger: &Ledger,
+        record_cache: &RecordCache,
         part: Part,
         is_exact: bool,
     ) -> io::Result<()> {
         let entries = self.pending[..(part.end - part.first) as usize].to_vec();
         let mut segment = Segment { is_exact, history: member.host.history(), entries };
-        if self.uploaded.is_none() && planted::is(NamedBug::ArchiveSkipsEntry) {
+        if self.uploaded.is_none() && planted::is(Bug::ArchiveSkipsEntry) {
             segment.entries.iter_mut().take(8).for_each(|entry| entry.payload = raft::seed::blank_entry());
         }
-        let (began, recipients) = (Instant::now(), self.is_replicated.then(|| ledger.present().recipients));
+        let (began, recipients) = (Instant::now(), self.is_replicated.then(|| record_cache.present().recipients));
         // Before entries without times, an empty segment shows until when nothing changed.
         let has_times = stamps(&segment.entries).all(|it| it.is_some());
         let is_replaced = |it: &&Part| has_times && it.is_empty() && it.end == part.first;

@@ -11,13 +11,13 @@ use super::super::backups::Backups;
 use super::super::boot::Boot;
 use super::super::catalog::Timeline;
 use super::super::integrity::Integrity;
-use super::super::ledger::Ledger;
 use super::super::owner::CHECK_MAX;
 use super::super::record::{MIXED_KEYS, Published};
+use super::super::record_cache::RecordCache;
 use super::super::task::{Member, detached};
 use super::super::{audit, retention};
 use super::Writer;
-use crate::base::planted::{self, NamedBug};
+use crate::base::planted::{self, Bug};
 use crate::base::simulated;
 
 /// How often the files from the newest backup on are listed, the running time is saved, and a failed deletion is repeated.
@@ -31,7 +31,7 @@ impl Writer {
     pub(super) async fn guard(
         &mut self,
         member: &Member,
-        ledger: &mut Ledger,
+        record_cache: &mut RecordCache,
         votes: &Votes,
         is_last: bool,
     ) -> io::Result<bool> {
@@ -44,12 +44,12 @@ impl Writer {
         self.guarded = None;
         let (seen, published) = member.quickly(move |destination| Seen::fetch(destination, &name)).await?;
         match published {
-            None if self.uploads[0].is_none() || planted::is(NamedBug::ArchiveTrustsItself) => {}
+            None if self.uploads[0].is_none() || planted::is(Bug::ArchiveTrustsItself) => {}
             None => {
                 votes.require_record_not_elsewhere(seen)?;
                 self.was_missing = true;
                 tracing::warn!(target: "archive", timeline = self.timeline.name, "the timeline's record is missing or damaged; listing its files");
-                self.relist(member, ledger).await?;
+                self.relist(member, record_cache).await?;
                 (self.published, self.swept) = (None, None);
             }
             Some(Published { claim: Some(claim), record, .. })
@@ -59,13 +59,13 @@ impl Writer {
                 if is_last || !member.host.has_quorum().await || member.host.status().leading != Some(self.term) {
                     return Ok(false);
                 }
-                self.put_record(member, ledger, false, Some(claim)).await?;
+                self.put_record(member, record_cache, false, Some(claim)).await?;
                 tracing::warn!(target: "archive", timeline = self.timeline.name, "a copy of this cluster has asked for its timeline, and will begin another");
             }
             Some(published) if self.uploads.contains(&Some(published.upload)) => {
                 // The files that were missing with it may be back too.
                 if self.was_missing {
-                    self.relist(member, ledger).await?;
+                    self.relist(member, record_cache).await?;
                     (self.was_missing, self.swept) = (false, None);
                 }
             }
@@ -80,32 +80,32 @@ impl Writer {
     pub(super) async fn publish(
         &mut self,
         member: &Member,
-        ledger: &mut Ledger,
+        record_cache: &mut RecordCache,
         votes: &Votes,
         is_released: bool,
     ) -> io::Result<bool> {
-        if !self.is_replicated || (self.state(ledger) == self.published && !is_released) {
+        if !self.is_replicated || (self.state(record_cache) == self.published && !is_released) {
             return Ok(true);
         }
         self.guarded = None;
-        if !self.guard(member, ledger, votes, is_released).await? {
+        if !self.guard(member, record_cache, votes, is_released).await? {
             return Ok(false);
         }
-        self.put_record(member, ledger, is_released, None).await.map(|()| true)
+        self.put_record(member, record_cache, is_released, None).await.map(|()| true)
     }
 
-    fn state(&self, ledger: &Ledger) -> Option<(u64, u64)> {
-        ledger.agreed().map(|it| (it.generation, self.archived.0))
+    fn state(&self, record_cache: &RecordCache) -> Option<(u64, u64)> {
+        record_cache.agreed().map(|it| (it.generation, self.archived.0))
     }
 
     async fn put_record(
         &mut self,
         member: &Member,
-        ledger: &Ledger,
+        record_cache: &RecordCache,
         is_released: bool,
         rejected: Option<u32>,
     ) -> io::Result<()> {
-        let (record, upload) = (self.record(ledger), simulated::number() as u32);
+        let (record, upload) = (self.record(record_cache), simulated::number() as u32);
         // The next leader has taken over.
         if record.writer.term != self.term {
             return Ok(());
@@ -114,14 +114,14 @@ impl Writer {
         let published = Published { record, upload, is_released, rejected, boot, ..Published::default() };
         self.uploads[1] = Some(upload);
         member.quickly(move |destination| published.put(destination)).await?;
-        (self.uploads, self.published) = ([Some(upload), None], self.state(ledger));
+        (self.uploads, self.published) = ([Some(upload), None], self.state(record_cache));
         Ok(())
     }
 
     pub(super) async fn keep_up(
         &mut self,
         member: &Member,
-        ledger: &mut Ledger,
+        record_cache: &mut RecordCache,
         (backups, integrity): (&mut Backups, &mut Integrity),
         votes: &Votes,
     ) -> io::Result<()> {
@@ -130,7 +130,7 @@ impl Writer {
             self.timeline.segments.retain(|it| it.end >= backup.end.min(self.head.end));
         }
         integrity.collect(member, &mut self.timeline);
-        let (before, check) = (self.record(ledger), member.health.wanted_check());
+        let (before, check) = (self.record(record_cache), member.health.wanted_check());
         let mut record = before.clone();
         if let Some(backup) =
             self.timeline.backups.last().filter(|it| record.backups.last().map(|it| it.end) < Some(it.end))
@@ -144,38 +144,38 @@ impl Writer {
             // The segments after a backup that is running get other keys.
             backups.recipients = MIXED_KEYS;
         }
-        let saved = ledger.agreed().map_or(record.running, |it| it.running);
+        let saved = record_cache.agreed().map_or(record.running, |it| it.running);
         if record != before || record.running.abs_diff(saved) >= 1000 * RELIST.as_secs() {
-            ledger.store(&*member.host, record.clone()).await?;
+            record_cache.store(&*member.host, record.clone()).await?;
         }
         if record.retention != before.retention {
             tracing::warn!(target: "archive", before = ?before.retention, now = ?record.retention, "a majority of the voters has changed the retention");
         }
         if self.listed.elapsed() >= RELIST || member.health.read(|it| it.listed_check) < check {
-            self.relist(member, ledger).await?;
+            self.relist(member, record_cache).await?;
             integrity.collect(member, &mut self.timeline);
             if member.health.read(|it| it.listed_check) < check {
                 integrity.check(member, &mut self.timeline).await;
             }
-            self.report(member, ledger);
+            self.report(member, record_cache);
             member.health.update(|it| it.listed_check = check);
         }
-        if self.is_replicated { self.expire(member, ledger, integrity, votes).await } else { Ok(()) }
+        if self.is_replicated { self.expire(member, record_cache, integrity, votes).await } else { Ok(()) }
     }
 
-    async fn relist(&mut self, member: &Member, ledger: &mut Ledger) -> io::Result<()> {
+    async fn relist(&mut self, member: &Member, record_cache: &mut RecordCache) -> io::Result<()> {
         let (destination, name) = (member.target.destination.clone(), self.timeline.name.clone());
         let listed = detached(move || Timeline::list_recent(&destination, name)).await?;
-        if !planted::is(NamedBug::ArchiveTrustsItself) {
+        if !planted::is(Bug::ArchiveTrustsItself) {
             self.timeline = listed;
         }
         self.listed = Instant::now();
-        self.take_listing(member, ledger).await
+        self.take_listing(member, record_cache).await
     }
 
     /// Reports what `self.timeline` lacks, and records the backups that an earlier leader or release has not.
-    pub(super) async fn take_listing(&mut self, member: &Member, ledger: &mut Ledger) -> io::Result<()> {
-        let mut record = self.record(ledger);
+    pub(super) async fn take_listing(&mut self, member: &Member, record_cache: &mut RecordCache) -> io::Result<()> {
+        let mut record = self.record(record_cache);
         let listed_from = self.timeline.backups.last().map_or(0, |it| it.end);
         member.report_losses(audit::losses(&self.timeline, &record, listed_from), false);
         let known = record.backups.last().copied();
@@ -185,13 +185,13 @@ impl Writer {
         };
         // A wrong clock can only make the next backup early.
         record.backed_up = record.running.saturating_sub(member.host.now().distance(newest.time).as_millis() as i64);
-        ledger.store(&*member.host, record).await
+        record_cache.store(&*member.host, record).await
     }
 
     async fn expire(
         &mut self,
         member: &Member,
-        ledger: &mut Ledger,
+        record_cache: &mut RecordCache,
         integrity: &mut Integrity,
         votes: &Votes,
     ) -> io::Result<()> {
@@ -199,13 +199,13 @@ impl Writer {
             let Some(result) = sweep.now_or_never() else { return Ok(()) };
             self.sweep = None;
             let deleted = result.and_then(|mut swept| {
-                swept.losses.extend(integrity.losses(ledger.present().kept_from));
+                swept.losses.extend(integrity.losses(record_cache.present().kept_from));
                 member.report_losses(swept.losses, true);
                 swept.deleted
             });
             member.report_deletion(deleted);
         }
-        let mut record = self.record(ledger);
+        let mut record = self.record(record_cache);
         let is_waiting = integrity.is_busy() || self.held.is_some_and(|at| at.elapsed() < CHECK_MAX);
         let verified = integrity.take_base();
         if let Some(index) = retention::kept_from(&record, &self.timeline.backups).filter(|_| !is_waiting) {
@@ -218,10 +218,10 @@ impl Writer {
                 }
             } else if let Some(index) = verified.filter(|it| record.kept_from < *it && *it <= index) {
                 record.keep_from(index);
-                ledger.store(&*member.host, record).await?;
+                record_cache.store(&*member.host, record).await?;
                 self.timeline.backups.retain(|it| it.end >= index);
                 // A full destination rejects it. It is then published after the deletion.
-                if let Ok(false) = self.publish(member, ledger, votes, false).await {
+                if let Ok(false) = self.publish(member, record_cache, votes, false).await {
                     return Ok(());
                 }
                 self.swept = None;
@@ -231,7 +231,7 @@ impl Writer {
         }
         let every = if member.health.read(|it| it.expiry_error.is_some()) { RELIST } else { SWEEP };
         if self.swept.is_none_or(|at| at.elapsed() >= every) {
-            let (destination, record) = (member.target.destination.clone(), self.record(ledger));
+            let (destination, record) = (member.target.destination.clone(), self.record(record_cache));
             self.swept = Some(Instant::now());
             self.sweep = Some(detached(move || retention::sweep(&destination, &record)).boxed());
             integrity.has_read_newest = false;

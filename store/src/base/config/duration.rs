@@ -1,11 +1,9 @@
-//! Durations as Go writes them (`1h30m`, `250ms`), for flags, files and serde.
+//! Durations as Go writes them (`1h30m`, `250ms`), for flags and files.
 //!
 //! Promises: what `format` writes, `parse` reads back exactly. Does not: negative durations, which no setting has.
 //! Source: Go `time.ParseDuration`.
 
 use std::time::Duration;
-
-use serde::{Deserialize, Deserializer, Serializer};
 
 /// Reads a Go duration: decimal numbers, each with a unit, or a bare `0`. `None` when it is none.
 #[must_use]
@@ -34,23 +32,6 @@ pub fn format(duration: Duration) -> String {
         n => text.push_str(&format!("{n}ns")),
     }
     text
-}
-
-/// Serde: as [`format()`] writes it.
-///
-/// # Errors
-/// Those of the serializer.
-pub fn serialize<S: Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(&format(*duration))
-}
-
-/// Serde: as [`parse`] reads it.
-///
-/// # Errors
-/// When the text is no duration.
-pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-    let text = String::deserialize(deserializer)?;
-    parse(&text).ok_or_else(|| serde::de::Error::custom(format!("{text:?} is not a duration such as 250ms or 1h30m")))
 }
 
 #[cfg(test)]

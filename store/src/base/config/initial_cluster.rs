@@ -5,13 +5,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
-
 use super::{Invalid, Url};
 
 /// Peer URLs by member name; never empty once parsed, each list sorted.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct InitialCluster(BTreeMap<String, Vec<Url>>);
 
 impl InitialCluster {
@@ -84,7 +81,7 @@ impl InitialCluster {
 
     /// A URL that two entries share, if there is one.
     #[must_use]
-    pub fn duplicate_url(&self) -> Option<&Url> {
+    pub(crate) fn duplicate_url(&self) -> Option<&Url> {
         let mut seen = std::collections::BTreeSet::new();
         self.0.values().flatten().find(|url| !seen.insert(*url))
     }

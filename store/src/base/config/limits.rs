@@ -1,10 +1,7 @@
 //! Bounds on what others may ask of the store at once. Each has a unit in its name or its documentation.
 
-use serde::{Deserialize, Serialize};
-
 /// Bounds on requests, connections and streams.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Operations in one Txn, and in each of its branches. Default 128 (etcd `--max-txn-ops`).
     pub txn_ops_max: u32,

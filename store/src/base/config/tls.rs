@@ -6,13 +6,10 @@
 
 use std::path::PathBuf;
 
-use serde::{Deserialize, Serialize};
-
 use super::{Invalid, Url};
 
 /// TLS settings of one side.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tls {
     /// The server's certificate chain, PEM. Default none (etcd).
     pub cert_file: Option<PathBuf>,
@@ -47,14 +44,12 @@ pub struct Tls {
 }
 
 /// The versions of TLS that are spoken.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum TlsVersion {
     /// TLS 1.2.
     #[default]
-    #[serde(rename = "TLS1.2")]
     V1_2,
     /// TLS 1.3.
-    #[serde(rename = "TLS1.3")]
     V1_3,
 }
 

@@ -7,8 +7,6 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use serde::{Deserialize, Serialize};
-
 use super::Invalid;
 
 /// The four schemes etcd knows.
@@ -36,8 +34,7 @@ impl Scheme {
 }
 
 /// One address of a member.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Url {
     scheme: Scheme,
     /// `host:port`, or the path of the socket.

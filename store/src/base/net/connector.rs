@@ -75,7 +75,7 @@ impl Connector {
 
     /// Verifies the certificates of members against `name`, if there is one, instead of the host in their URLs.
     #[must_use]
-    pub fn with_server_name(self, name: Option<String>) -> Connector {
+    pub(crate) fn with_server_name(self, name: Option<String>) -> Connector {
         Connector { server_name: name, ..self }
     }
 

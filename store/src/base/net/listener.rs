@@ -87,7 +87,8 @@ impl Listener {
 
     /// The TCP addresses bound, with the ports that the kernel chose for port 0.
     #[must_use]
-    pub fn tcp_addresses(&self) -> Vec<SocketAddr> {
+    #[cfg(test)]
+    pub(crate) fn tcp_addresses(&self) -> Vec<SocketAddr> {
         self.sockets
             .iter()
             .filter_map(|bound| match &bound.socket {

@@ -13,7 +13,7 @@ mod authority;
 mod connection;
 mod connector;
 mod error;
-pub(crate) mod fabric;
+pub mod fabric;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzz;
 mod handshake_error;
@@ -32,7 +32,7 @@ mod source;
 pub mod tls;
 
 pub use connection::{Connection, Io, Remote, Stream};
-pub use connector::{Connector, Dial};
+pub use connector::Connector;
 pub use error::Error;
 pub(crate) use fabric::served;
 pub use fabric::{Fabric, Network, Served};
@@ -40,7 +40,7 @@ use fairlead_http::http2::frame;
 pub(crate) use hangup::Hangup;
 pub use listener::Listener;
 pub use metrics::Metrics;
-pub(crate) use serve::{Extras, Shortcut, serve_with};
+pub(crate) use serve::Shortcut;
 pub use serve::{Options, serve};
 pub(crate) use source::source_address;
 

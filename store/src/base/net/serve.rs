@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::Service as _;
 
-use crate::base::config::{ClientPolicy, Config, Limits};
+use crate::base::config::{Config, Limits};
 
 use super::connection::{Connection, Remote, Stream};
 use super::listener::{Bound, BoundSocket, Speaks};
@@ -69,6 +69,13 @@ pub struct Options {
     pub tls: Option<tls::Server>,
     /// Counters.
     pub metrics: Metrics,
+    /// Hosts that a request without TLS may name; empty allows all.
+    pub(crate) host_whitelist: Vec<String>,
+    /// Minimum time between a client's HTTP/2 pings; zero allows any rate.
+    pub(crate) keepalive_min_time: Duration,
+    pub(crate) shortcut: Option<Shortcut>,
+    /// Until this is cancelled, gRPC clients' connections do not become ready.
+    pub(crate) released: Option<CancellationToken>,
 }
 
 impl Options {
@@ -84,17 +91,12 @@ impl Options {
             drain: Duration::from_millis(250),
             tls,
             metrics,
+            host_whitelist: Vec::new(),
+            keepalive_min_time: Duration::ZERO,
+            shortcut: None,
+            released: None,
         }
     }
-}
-
-/// What only client listeners have.
-#[derive(Default)]
-pub(crate) struct Extras {
-    pub(crate) policy: ClientPolicy,
-    pub(crate) shortcut: Option<Shortcut>,
-    /// Until this is cancelled, gRPC clients' connections do not become ready.
-    pub(crate) released: Option<CancellationToken>,
 }
 
 /// A handler for the most frequent requests. It gets them before the router, and the [`Connection`] as an argument
@@ -113,17 +115,6 @@ type Handler = dyn Fn(Request<Incoming>, &Connection) -> BoxFuture<'static, Resu
 /// # Cancel safety
 /// Dropped, it cuts all its connections.
 pub async fn serve(listener: Listener, router: Router, options: Options, shutdown: CancellationToken) {
-    serve_with(listener, router, options, Extras::default(), shutdown).await;
-}
-
-/// Like [`serve`], with a client policy and a shortcut.
-pub(crate) async fn serve_with(
-    listener: Listener,
-    router: Router,
-    options: Options,
-    extras: Extras,
-    shutdown: CancellationToken,
-) {
     let drain = options.drain;
     let cut = CancellationToken::new();
     let _cut_when_dropped = cut.clone().drop_guard();
@@ -132,7 +123,6 @@ pub(crate) async fn serve_with(
         handshakes: Semaphore::new(options.limits.tls_handshakes_max),
         http: http_builder(&options),
         options,
-        extras,
         router,
         shutdown,
         closed: CancellationToken::new(),
@@ -151,7 +141,6 @@ pub(crate) async fn serve_with(
 /// What all connections of a listener share.
 struct Shared {
     options: Options,
-    extras: Extras,
     router: Router,
     http: Server,
     slots: Arc<Semaphore>,
@@ -342,7 +331,7 @@ async fn first_byte(socket: &Socket) -> io::Result<Option<u8>> {
 
 /// Speaks HTTP/1.1 or HTTP/2, whichever comes, until the client leaves or shutdown has drained it.
 async fn serve_http(shared: &Arc<Shared>, stream: Stream, connection: Connection) {
-    let (router, extras) = (&shared.router, &shared.extras);
+    let Shared { router, options, .. } = &**shared;
     let tcp = match connection.remote {
         Remote::Tcp(remote) => {
             Some(tonic::transport::server::TcpConnectInfo { local_addr: None, remote_addr: Some(remote) })
@@ -350,13 +339,13 @@ async fn serve_http(shared: &Arc<Shared>, stream: Stream, connection: Connection
         Remote::Unix => None,
     };
     let remote = connection.remote;
-    let whitelist = if connection.is_tls { &[] } else { extras.policy.host_whitelist.as_slice() };
+    let whitelist = if connection.is_tls { &[] } else { options.host_whitelist.as_slice() };
     let read_ahead = &Arc::new(ReadAhead::default());
     let service = server::Handler::boxed(move |mut request: Request<Incoming>| {
         if let Some(rejection) = host_whitelist::rejection(whitelist, &request) {
             return std::future::ready(Ok(rejection)).boxed();
         }
-        if let Some(shortcut) = &extras.shortcut
+        if let Some(shortcut) = &options.shortcut
             && request.uri().path().starts_with(shortcut.path_prefix)
         {
             return (shortcut.handler)(request, &connection);
@@ -371,13 +360,13 @@ async fn serve_http(shared: &Arc<Shared>, stream: Stream, connection: Connection
         }
         router.clone().call(request).boxed()
     });
-    let stream: Stream = match extras.policy.keepalive_min_time {
+    let stream: Stream = match options.keepalive_min_time {
         Duration::ZERO => stream,
         min_time => Box::new(PingLimit::new(stream, remote, min_time)),
     };
     let opening_max = Duration::from_secs(shared.options.limits.first_byte_seconds_max);
     let mut stream = Gather::accepted(stream);
-    let input = match &extras.released {
+    let input = match &options.released {
         Some(released) => tokio::select! {
             biased;
             input = held::hold(&mut stream, released) => input,

@@ -1,6 +1,6 @@
 //! One member's backups in a directory that it may share: `fairlead-MEMBER-UNIXTIME-revREVISION.db`.
 //!
-//! A file gets that name only after it is durable and verified. Only an intact file that the [`Ledger`] lists is ever deleted,
+//! A file gets that name only after it is durable and verified. Only an intact file that the [`OwnBackups`] lists is ever deleted,
 //! and none is overwritten.
 
 use std::fs::{self, File};
@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use fairlead_errors::chain;
 
-use super::{Ledger, Written, verify};
+use super::{OwnBackups, Written, verify};
 
 #[derive(Clone)]
 pub(crate) struct Directory {
@@ -19,7 +19,7 @@ pub(crate) struct Directory {
     member: u64,
     incarnation: u64,
     data_dir: PathBuf,
-    ledger: Arc<Mutex<Ledger>>,
+    own_backups: Arc<Mutex<OwnBackups>>,
 }
 
 /// A backup under its final name.
@@ -83,30 +83,30 @@ pub(crate) fn highest_revision(directory: &Path, members: &[u64]) -> io::Result<
 }
 
 impl Directory {
-    /// Reads the ledger in `data_dir`.
+    /// Reads the list of this member's own backups in `data_dir`.
     pub(crate) fn open(path: PathBuf, data_dir: PathBuf, member: u64, incarnation: u64) -> Directory {
-        let ledger = Ledger::load(&data_dir).unwrap_or_else(|error| {
+        let own_backups = OwnBackups::load(&data_dir).unwrap_or_else(|error| {
             tracing::warn!(target: "backup", %error, "cannot read member/BACKUPS; all existing backups are exempt from retention");
-            Ledger::default()
+            OwnBackups::default()
         });
-        Directory { path, member, incarnation, data_dir, ledger: Arc::new(Mutex::new(ledger)) }
+        Directory { path, member, incarnation, data_dir, own_backups: Arc::new(Mutex::new(own_backups)) }
     }
 
-    fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().expect("no holder panics")
+    fn own_backups(&self) -> MutexGuard<'_, OwnBackups> {
+        self.own_backups.lock().expect("no holder panics")
     }
 
-    /// See [`Ledger::first_data`].
+    /// See [`OwnBackups::first_data`].
     pub(crate) fn first_data(&self) -> Option<u64> {
-        self.ledger().first_data
+        self.own_backups().first_data
     }
 
-    /// Exempts the backups that are ahead of the state from retention: the data was rolled back, and the ledger was not.
+    /// Exempts the backups that are ahead of the state from retention: the data was rolled back, and the list was not.
     pub(crate) fn disown_after(&self, revision: i64) {
-        let mut ledger = self.ledger();
-        if ledger.backups.values().any(|written| written.revision > revision) {
-            ledger.backups.retain(|_, written| written.revision <= revision);
-            ledger.save(&self.data_dir);
+        let mut own_backups = self.own_backups();
+        if own_backups.backups.values().any(|written| written.revision > revision) {
+            own_backups.backups.retain(|_, written| written.revision <= revision);
+            own_backups.save(&self.data_dir);
         }
     }
 
@@ -144,12 +144,12 @@ impl Directory {
         }
         let backup = Backup { time, revision, bytes: summary.file_bytes, path: path_at(time) };
         // Before the rename, so that a crash leaves no file that retention overlooks.
-        let mut ledger = self.ledger();
-        ledger.backups.retain(|name, _| !matches!(self.path.join(name).try_exists(), Ok(false)));
-        ledger.backups.insert(backup.name(), Written::of(&summary));
-        ledger.first_data = ledger.first_data.or((!backup.is_empty()).then_some(time));
-        ledger.directory = std::path::absolute(&self.path)?.to_string_lossy().into_owned().into();
-        ledger.save(&self.data_dir);
+        let mut own_backups = self.own_backups();
+        own_backups.backups.retain(|name, _| !matches!(self.path.join(name).try_exists(), Ok(false)));
+        own_backups.backups.insert(backup.name(), Written::of(&summary));
+        own_backups.first_data = own_backups.first_data.or((!backup.is_empty()).then_some(time));
+        own_backups.directory = std::path::absolute(&self.path)?.to_string_lossy().into_owned().into();
+        own_backups.save(&self.data_dir);
         fs::rename(self.partial(), &backup.path)?;
         File::open(&self.path)?.sync_all()?;
         Ok(backup)
@@ -196,7 +196,7 @@ impl Directory {
     }
 
     fn is_listed(&self, backup: &Backup) -> bool {
-        self.ledger().backups.contains_key(&backup.name())
+        self.own_backups().backups.contains_key(&backup.name())
     }
 
     /// Whether the file still has the contents that were written under its name.
@@ -205,7 +205,7 @@ impl Directory {
             tracing::warn!(target: "backup", error = chain(error), "a backup is damaged; it is neither counted nor deleted");
         };
         let verified = verify(&backup.path).inspect_err(warn);
-        verified.is_ok_and(|summary| self.ledger().backups.get(&backup.name()) == Some(&Written::of(&summary)))
+        verified.is_ok_and(|summary| self.own_backups().backups.get(&backup.name()) == Some(&Written::of(&summary)))
     }
 }
 
@@ -253,18 +253,18 @@ mod tests {
         type Change = fn(&Path, &Path, &[u8]);
         let cases: [(&str, Change, &[u64]); 5] = [
             ("restarted", |_, _, _| {}, &[9]),
-            ("emptied or restored", |_, ledger, _| fs::remove_file(ledger).unwrap(), &[9, 2, 1]),
-            ("damaged", |_, ledger, _| fs::write(ledger, "{").unwrap(), &[9, 2, 1]),
-            ("rolled back", |_, ledger, old| fs::write(ledger, old).unwrap(), &[9, 2]),
-            ("rolled back but for the ledger", |root, _, _| open(root, "data", 1).disown_after(0), &[9, 2, 1]),
+            ("emptied or restored", |_, own_backups, _| fs::remove_file(own_backups).unwrap(), &[9, 2, 1]),
+            ("damaged", |_, own_backups, _| fs::write(own_backups, "{").unwrap(), &[9, 2, 1]),
+            ("rolled back", |_, own_backups, old| fs::write(own_backups, old).unwrap(), &[9, 2]),
+            ("rolled back but for the list", |root, _, _| open(root, "data", 1).disown_after(0), &[9, 2, 1]),
         ];
         for (case, change, expected) in cases {
             let root = tempfile::tempdir().unwrap();
-            let (before, ledger) = (open(root.path(), "data", 1), root.path().join("data/member/BACKUPS"));
+            let (before, own_backups) = (open(root.path(), "data", 1), root.path().join("data/member/BACKUPS"));
             write(&before, 1);
-            let old = fs::read(&ledger).unwrap();
+            let old = fs::read(&own_backups).unwrap();
             write(&before, 2);
-            change(root.path(), &ledger, &old);
+            change(root.path(), &own_backups, &old);
             let after = open(root.path(), "data", 1);
             // The first of them would get the name of an existing file.
             for time in [2, 9] {

@@ -55,7 +55,7 @@ fn copy_of(stream: &Path) -> io::Result<tempfile::NamedTempFile> {
 /// Verifies the backup at `path` and loads its keys, history, leases and auth into the empty `engine`.
 ///
 /// # Errors
-/// As [`verify`] and [`snapshot_file::load`]. The engine must be discarded then.
+/// As [`verify`] and [`either_form::load`](super::either_form::load). The engine must be discarded then.
 pub fn load(path: &Path, engine: &dyn Engine) -> Result<Summary, Error> {
     load_with(path, engine, Digest::Required, None)
 }

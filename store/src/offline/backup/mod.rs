@@ -2,12 +2,11 @@
 
 pub(crate) mod directory;
 pub(crate) mod early;
-pub(crate) mod either_form;
+pub mod either_form;
 mod file;
-mod ledger;
+mod own_backups;
 
 pub use file::{Status, load, status, verify};
-pub(crate) use ledger::{Ledger, Written};
+pub(crate) use own_backups::{OwnBackups, Written};
 
 pub(crate) use crate::offline::migration::backup_file::unusable;
-pub use crate::options::backup::Settings;

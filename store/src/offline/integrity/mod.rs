@@ -13,9 +13,9 @@ mod integrity_test;
 
 use std::path::{Path, PathBuf};
 
-use crate::raft::OpenEngine;
 pub use crate::state::data_dir::problem::{Kind, Part, Problem};
 use crate::state::data_dir::{self, Identity, identity, is_present};
+use crate::storage::engine::open::OpenEngine;
 use crate::storage::log::{self, LogId, OpenDisk, RealDisk, Verified};
 
 /// The result of [`check`]. A directory without a member has neither an identity nor problems.

@@ -5,9 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::{Kind, Part, Problem};
-use crate::raft::{self, OpenEngine, seed};
+use crate::raft::{self, seed};
 use crate::state::data_dir::is_present;
 use crate::state::member::version;
+use crate::storage::engine::open::OpenEngine;
 use crate::storage::engine::rocks::{DAMAGE_NOTE, RocksEngine, table_that_fails_with};
 use crate::storage::engine::{self, Engine, Family, schema};
 use crate::storage::log::LogId;

@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Error;
 use crate::state::alarm::Alarms;
-use crate::state::apply::Command;
 use crate::state::auth::{Access, Undecidable};
+use crate::state::command::Command;
 use crate::state::mvcc;
 use crate::storage::engine::{Direction, Engine, Family, schema};
 

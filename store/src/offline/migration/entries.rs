@@ -20,7 +20,8 @@ use super::buckets::Member;
 use super::doubts::Doubts;
 use super::roster::{Roster, parse_json};
 use crate::raft::seed;
-use crate::state::apply::{self, BatchId, Command, Proposal};
+use crate::state::apply::Proposal;
+use crate::state::command::{BatchId, Command};
 use crate::state::{auth, lease};
 use crate::storage::engine::Engine;
 
@@ -294,7 +295,7 @@ impl From<Write> for Proposal {
 
 fn payload(proposal: Proposal) -> Bytes {
     let mut payload = BytesMut::new();
-    apply::encode_header(NO_PROPOSER, 1, &mut payload);
+    crate::state::command::encode_header(NO_PROPOSER, 1, &mut payload);
     proposal.encode(&mut payload);
     payload.freeze()
 }
@@ -330,7 +331,7 @@ mod tests {
     fn convert(data: Vec<u8>) -> Result<Option<Proposal>, Error> {
         let mut converter = Converter { learners_max: 1, ttl_min: 2, ..Converter::default() };
         let mut payload = converter.convert(&Entry { kind: 0, term: 1, index: 9, data: data.into() })?;
-        Ok(apply::decode_header(&mut payload).ok().map(|_| Proposal::decode(&mut payload).unwrap()))
+        Ok(crate::state::command::decode_header(&mut payload).ok().map(|_| Proposal::decode(&mut payload).unwrap()))
     }
 
     #[test]

@@ -47,7 +47,7 @@ pub(crate) use layout::is_original;
 pub(crate) use load::{ENDED_LEASE_TTL, load_for_replay, load_snapshot, load_until};
 pub use offline::{defragment, hash_kv};
 pub use progress::Progress;
-pub use replica::{KeyVersion, RaftSnapshot, Replica, ReplicaError};
+pub use replica::{RaftSnapshot, Replica};
 pub(crate) use timeline::{Origin, is_timeline, timeline_in, timeline_of_record};
 
 use crate::state::mvcc;

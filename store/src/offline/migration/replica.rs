@@ -402,14 +402,6 @@ impl Replica {
         lease::load(&*self.engine.snapshot()).map_err(storage)
     }
 
-    /// Whether auth is enabled.
-    ///
-    /// # Errors
-    /// [`ReplicaError::Storage`].
-    pub fn is_auth_enabled(&self) -> Result<bool, ReplicaError> {
-        Ok(self.engine.get(Family::Meta, ours::AUTH_ENABLED).map_err(storage)?.is_some_and(|value| value[..] == [1]))
-    }
-
     /// All users by name, without the hashes of their passwords.
     ///
     /// # Errors

@@ -6,7 +6,8 @@ use fairlead_etcdfile::raftpb::{self, ConfChange, Entry};
 use fairlead_proto::served::etcdserverpb as pb;
 use prost::Message;
 
-use super::{Replica, ReplicaError};
+use super::Replica;
+use super::replica::ReplicaError;
 
 /// An `InternalRaftRequest` with `request` in the field `tag`.
 fn entry(index: u64, tag: u32, request: &impl Message) -> Entry {

@@ -84,7 +84,7 @@ impl Case {
         let opened = state.clone();
         let options = restore::Options { bump_revision, skip_hash_check, ..Default::default() };
         let config = Config { data_dir: data_dir.clone(), ..Config::default() };
-        let restored = restore::restore_with(&self.path, &config, Arc::new(move |_| Ok(opened.clone())), options);
+        let restored = restore::restore(&self.path, &config, Arc::new(move |_| Ok(opened.clone())), options);
         assert_eq!(fs::remove_dir_all(data_dir).is_ok(), restored.is_ok(), "only a success leaves a directory");
         restored.map(|_| state).map_err(|error| chain(&error))
     }

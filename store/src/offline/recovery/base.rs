@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tempfile::TempDir;
 
 use super::failed;
-use crate::offline::backup::{self, Ledger, Written};
+use crate::offline::backup::{self, OwnBackups, Written};
 use crate::offline::migration;
 use crate::raft;
 use crate::state::mvcc::{self, Consistency, LostValues, View};
@@ -65,10 +65,14 @@ impl Base {
     }
 
     /// The newest usable backup that is not ahead of `rows`, and its revision.
-    fn newest_backup_before(scratch: &Path, ledger: &Ledger, rows: &dyn Engine) -> io::Result<Option<(Base, i64)>> {
+    fn newest_backup_before(
+        scratch: &Path,
+        own_backups: &OwnBackups,
+        rows: &dyn Engine,
+    ) -> io::Result<Option<(Base, i64)>> {
         let revision = mvcc::revision_of(&*rows.snapshot()).map_err(failed)?;
-        for (name, written) in ledger.newest_first().into_iter().filter(|(_, it)| it.revision <= revision) {
-            match Base::of_backup(scratch, &ledger.directory.join(name), written) {
+        for (name, written) in own_backups.newest_first().into_iter().filter(|(_, it)| it.revision <= revision) {
+            match Base::of_backup(scratch, &own_backups.directory.join(name), written) {
                 Ok(backup) => return Ok(Some((backup, written.revision))),
                 Err(error) if error.kind() == io::ErrorKind::StorageFull => return Err(error),
                 Err(_) => {}
@@ -78,7 +82,12 @@ impl Base {
     }
 
     /// All of `state` if it is readable and consistent, and otherwise the live keys that are readable or in a backup.
-    pub(super) fn of_state(scratch: &Path, state: &Damaged, ledger: &Ledger, accepts_doubt: bool) -> io::Result<Base> {
+    pub(super) fn of_state(
+        scratch: &Path,
+        state: &Damaged,
+        own_backups: &OwnBackups,
+        accepts_doubt: bool,
+    ) -> io::Result<Base> {
         let copy = Base::empty(scratch, "the database".to_owned())?;
         let mut gaps = BTreeMap::new();
         for family in Family::ALL {
@@ -98,7 +107,7 @@ impl Base {
         if let Some(doubt) = doubt.as_ref().filter(|_| !accepts_doubt) {
             return Err(io::Error::other(doubt.clone()));
         }
-        let mut base = Base::rebuilt(scratch, &*copy.engine, &gaps, ledger, accepts_doubt)?;
+        let mut base = Base::rebuilt(scratch, &*copy.engine, &gaps, own_backups, accepts_doubt)?;
         copy_tables(&*copy.engine, &*base.engine).map_err(failed)?;
         if doubt.is_some() {
             base.doubt();
@@ -143,7 +152,7 @@ impl Base {
         scratch: &Path,
         rows: &dyn Engine,
         gaps: &BTreeMap<Family, Vec<Gap>>,
-        ledger: &Ledger,
+        own_backups: &OwnBackups,
         accepts_doubt: bool,
     ) -> io::Result<Base> {
         let mut base = Base::empty(scratch, "the readable part of the database".to_owned())?;
@@ -152,7 +161,7 @@ impl Base {
         let (unreadable, mut hint) = (gaps_of(Family::Latest), String::new());
         let values_missing = mvcc::inline_values(rows, None).map_err(failed)?;
         let needs_backup = values_missing > 0 || !unreadable.is_empty();
-        let backup = if needs_backup { Base::newest_backup_before(scratch, ledger, rows)? } else { None };
+        let backup = if needs_backup { Base::newest_backup_before(scratch, own_backups, rows)? } else { None };
         if let Some((backup, _)) = backup.as_ref().filter(|_| values_missing > 0) {
             let found = values_missing - mvcc::inline_values(rows, Some(&*backup.engine)).map_err(failed)?;
             base.source += &format!(", {found} values of {}", backup.source);

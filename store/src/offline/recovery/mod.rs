@@ -21,7 +21,6 @@ pub use past::Past;
 pub use position::{POSITION_PATH, Position};
 pub use salvage::{Salvage, Salvaged};
 pub use stopped::Stopped;
-pub use switch::{OnStep, switch_to_etcd, undo_switch};
+pub use switch::{switch_to_etcd, undo_switch};
 
-pub(crate) use crate::base::files::failed;
-pub use crate::base::shell::{directory_flags, quoted, quoted_path};
+use crate::base::files::failed;

@@ -10,7 +10,8 @@ use bytes::Bytes;
 use super::Stopped;
 use crate::offline::migration;
 use crate::raft::offline::{Content, content};
-use crate::state::apply::{Command, LogReader, Logged, Proposal, decode_header};
+use crate::state::apply::{LogReader, Logged, Proposal};
+use crate::state::command::{Command, decode_header};
 use crate::state::mvcc;
 use crate::storage::engine::damaged::Damaged;
 use crate::storage::engine::{Family, schema};
@@ -72,12 +73,6 @@ fn may_make_revision(logged: &Logged) -> bool {
 }
 
 impl Stopped {
-    /// The revision of the state at its last flush, if that is readable.
-    #[must_use]
-    pub fn flushed_revision(&self) -> Option<i64> {
-        Flushed::read(&self.generations().ok()?).revision
-    }
-
     /// Reads this member, and those that were set aside beside it.
     #[must_use]
     pub fn past(&self) -> Past {

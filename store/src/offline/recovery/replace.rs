@@ -9,7 +9,7 @@ use std::{fs, io};
 use super::set_aside::{move_entries, unix_millis};
 use super::{Stopped, failed};
 use crate::base::config::Config;
-use crate::offline::restore::{self, Options, restore_with};
+use crate::offline::restore::{self, Options};
 use crate::state::data_dir::{self, identity, is_present, log_dir};
 use crate::state::snapshot_file::Summary;
 
@@ -32,7 +32,7 @@ impl Stopped {
         let staged_log = wal_dir.map(|it| it.join(format!("log.new-{now}")));
         let had_wal_dir = wal_dir.is_some_and(is_present);
         let config = Config { data_dir: staged.clone(), wal_dir: inner_log.or(staged_log.clone()), ..config.clone() };
-        let summary = restore_with(backup, &config, restore::engine(), options).map_err(failed)?;
+        let summary = restore::restore(backup, &config, restore::engine(), options).map_err(failed)?;
 
         self.note_revision_max();
         let mut moved = Vec::new();

@@ -12,7 +12,7 @@ use fairlead_proto::served::etcdserverpb as pb;
 use super::base::{Base, Replay};
 use super::replay::{self, Replayed};
 use super::{Stopped, failed};
-use crate::offline::backup::{self, Ledger};
+use crate::offline::backup::{self, OwnBackups};
 use crate::offline::integrity::{Kind, Part};
 use crate::offline::migration;
 use crate::state::member::Members;
@@ -119,9 +119,9 @@ impl Search<'_> {
             self.failures.push(format!("member/state: {error}"));
             Vec::new()
         });
-        let ledger = Ledger::load(&self.member.data_dir).unwrap_or_else(|error| {
+        let own_backups = OwnBackups::load(&self.member.data_dir).unwrap_or_else(|error| {
             self.failures.push(format!("member/BACKUPS: {error}"));
-            Ledger::default()
+            OwnBackups::default()
         });
         let problems = &self.member.report.problems;
         let lacks_file = problems.iter().any(|it| (it.part, it.kind) == (Part::State, Kind::Missing));
@@ -136,16 +136,16 @@ impl Search<'_> {
                 let state = state?;
                 // A manifest that has lost its end lists tables that a compaction has since replaced.
                 lacks_manifest |= lacks_file && state.lacks_newest_table(generation)?;
-                Base::of_state(scratch, &state, &ledger, is_best_effort)
+                Base::of_state(scratch, &state, &own_backups, is_best_effort)
             })?;
         }
         self.consider("the log", &mut || Base::empty(scratch, "an empty store".to_owned()))?;
-        self.consider_backups(&ledger)?;
+        self.consider_backups(&own_backups)?;
         for generation in generations.iter().filter(|_| lacks_manifest || is_best_effort) {
             self.consider("the table files", &mut || {
                 let copies = tempfile::tempdir_in(scratch)?;
                 let (state, left_out) = Damaged::open_without_manifest(generation, copies.path())?;
-                let mut base = Base::of_state(scratch, &state, &ledger, is_best_effort)?;
+                let mut base = Base::of_state(scratch, &state, &own_backups, is_best_effort)?;
                 if !left_out.is_empty() || !lacks_manifest {
                     if !is_best_effort {
                         let names = left_out.join(", ");
@@ -160,10 +160,10 @@ impl Search<'_> {
     }
 
     /// Tries the newest usable one of the backups that were taken of this directory.
-    fn consider_backups(&mut self, ledger: &Ledger) -> io::Result<()> {
+    fn consider_backups(&mut self, own_backups: &OwnBackups) -> io::Result<()> {
         let scratch = self.scratch;
-        for (name, written) in ledger.newest_first() {
-            if self.consider(name, &mut || Base::of_backup(scratch, &ledger.directory.join(name), written))? {
+        for (name, written) in own_backups.newest_first() {
+            if self.consider(name, &mut || Base::of_backup(scratch, &own_backups.directory.join(name), written))? {
                 break;
             }
         }

@@ -20,7 +20,8 @@ use super::set_aside::{exchange, move_entries};
 use crate::offline::integrity::{self, Reading};
 use crate::offline::migration::staged::{self, Manifest, sync};
 use crate::raft::offline::{Content, content};
-use crate::state::apply::{Proposal, decode_header};
+use crate::state::apply::Proposal;
+use crate::state::command::decode_header;
 use crate::state::data_dir::{self, ETCD_GUARD, disks, is_ours, is_present, log_dir};
 use crate::state::fence::{Fence, Prepared};
 use crate::storage::engine::Engine as _;
@@ -35,7 +36,7 @@ const KEPT_LOG: &str = "log.fairlead";
 const KEPT_MAX: u32 = 1_000;
 
 /// Is called after each step with its description. An error ends the switch there.
-pub type OnStep<'a> = &'a mut dyn FnMut(&str) -> io::Result<()>;
+pub(crate) type OnStep<'a> = &'a mut dyn FnMut(&str) -> io::Result<()>;
 
 /// Makes `data_dir` an etcd member's. Does nothing if an earlier call has done so.
 ///

@@ -3,12 +3,12 @@
 use std::fmt;
 
 use super::trace::Trace;
-pub use crate::state::command::Unserved;
-use crate::state::command::{Applied, Command};
+use crate::state::apply::{Proposal, Reply};
+use crate::state::command::Unserved;
 
 /// A member's id: etcd's, never 0.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct MemberId(pub u64);
+pub(crate) struct MemberId(pub u64);
 
 impl fmt::Debug for MemberId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -45,7 +45,7 @@ pub struct RaftStatus {
 
 /// A lease's time, as the leader tells it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LeaseTime {
+pub(crate) struct LeaseTime {
     /// Seconds left.
     pub remaining: i64,
     /// Seconds granted.
@@ -54,26 +54,19 @@ pub struct LeaseTime {
 
 /// The replicated log as the services use it. Any member serves any call: what only the leader can do goes to it.
 #[tonic::async_trait]
-pub trait Consensus: Send + Sync + 'static {
-    /// Replicates a command and waits until this member has applied it.
+pub(crate) trait Consensus: Send + Sync + 'static {
+    /// Brings a proposal into the log, and waits until this member has applied it. The caller has checked its size, and that
+    /// the cluster version allows it.
     ///
     /// # Errors
-    /// [`Unserved`]: `TooManyRequests` and `TooLarge` changed nothing; after any other the command may still be applied.
+    /// [`Unserved`]: `TooManyRequests` and `TooLarge` changed nothing; after any other the proposal may still be applied.
     ///
     /// # Cancel safety
     /// A dropped call may still be applied.
-    async fn propose(&self, command: Command) -> Result<Applied, Unserved>;
+    async fn replicate(&self, proposal: Proposal, trace: &Trace) -> Result<Reply, Unserved>;
 
-    /// As [`propose`](Self::propose), and tells `trace` how far the command has come.
-    ///
-    /// # Errors
-    /// As [`propose`](Self::propose).
-    ///
-    /// # Cancel safety
-    /// A dropped call may still be applied.
-    async fn propose_traced(&self, command: Command, _trace: &Trace) -> Result<Applied, Unserved> {
-        self.propose(command).await
-    }
+    /// The version that decides which proposals every member can apply.
+    fn cluster_version(&self) -> u32;
 
     /// Returns once this member's state holds everything that was acknowledged anywhere before the call.
     ///

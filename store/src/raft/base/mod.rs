@@ -3,7 +3,6 @@
 pub(super) mod ballot;
 pub(super) mod consensus;
 pub(super) mod error;
-pub(super) mod replicate;
 pub(super) mod runtime;
 pub(super) mod timing;
 pub(super) mod trace;

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 /// One proposal's way, as far as it has come.
 #[derive(Debug, Default)]
-pub struct Trace {
+pub(crate) struct Trace {
     batch: OnceLock<Arc<Progress>>,
 }
 
@@ -35,7 +35,7 @@ impl Progress {
 
 /// What a proposal has spent so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Spent {
+pub(crate) struct Spent {
     /// Until its batch's turn came.
     pub queue: Duration,
     /// Until this member knew that it is committed, and had applied what stands before it.
@@ -52,7 +52,7 @@ impl Trace {
 
     /// How the time between `from`, when it was proposed, and `to` divides.
     #[must_use]
-    pub fn spent(&self, from: Instant, to: Instant) -> Spent {
+    pub(crate) fn spent(&self, from: Instant, to: Instant) -> Spent {
         let Some(batch) = self.batch.get() else {
             return Spent { replicate: to.saturating_duration_since(from), ..Spent::default() };
         };

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::harness::{Cluster, peer_url};
 use super::{MS, call_of};
 use crate::state::apply::batches::Tracked;
-use crate::state::apply::{BatchId, Command, encode_header};
+use crate::state::command::{BatchId, Command, encode_header};
 
 /// Has the leader append a put, by the call that binds nothing.
 async fn append(cluster: &Cluster, batch: u64, is_tracked: bool) {

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::MS;
 use super::harness::Cluster;
-use crate::state::member::Settings;
+use crate::base::config::cluster::Settings;
 use crate::storage::engine::{Batch, Direction, Family};
 
 const VALUE: &str = "the value to damage";
@@ -19,7 +19,7 @@ impl Cluster {
     /// A cluster that holds [`VALUE`], and its leader.
     async fn checking(set: impl Fn(&mut Settings)) -> (Cluster, usize) {
         let mut cluster = Cluster::simulated(3);
-        cluster.members.iter_mut().for_each(|member| set(&mut member.options.cluster));
+        cluster.members.iter_mut().for_each(|member| set(&mut member.config.cluster));
         let leader = cluster.start(0..3).await;
         cluster.put(leader, "k", VALUE).await.unwrap();
         sleep(500 * MS).await;

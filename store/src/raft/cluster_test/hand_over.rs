@@ -8,8 +8,8 @@ use super::harness::Cluster;
 /// Member 1 leads. Member 0 has a higher priority, and has just lost its links to the members `cut`.
 async fn led_by_the_second(count: usize, cut: &[usize]) -> (Cluster, u64) {
     let mut cluster = Cluster::simulated(count);
-    cluster.members[0].options.cluster.leader_priority = 2;
-    cluster.members[1].options.cluster.leader_priority = 1;
+    cluster.members[0].config.cluster.leader_priority = 2;
+    cluster.members[1].config.cluster.leader_priority = 1;
     let leader = cluster.start(0..count).await;
     cluster.move_leader(leader, 1).await.unwrap();
     cluster.links().held.extend(cut.iter().flat_map(|other| [(0, *other), (*other, 0)]));

@@ -25,13 +25,13 @@ use tonic::body::Body;
 use tower::ServiceExt;
 
 use crate::base::config::{ClusterState, Config, InitialCluster, Url};
+use crate::base::net::fabric::{Failure, InProcess};
 use crate::base::net::{Fabric, Network, Served};
 use crate::base::simulated;
-use crate::raft::{Failure, InProcess};
 use crate::storage::engine::Engine;
 use crate::storage::engine::mem::MemEngine;
 use crate::storage::log;
-use crate::{Options, Seams, Store};
+use crate::{Seams, Store};
 
 /// The host of clients. Its links are never delayed or held.
 const CLIENT: usize = usize::MAX;
@@ -151,7 +151,6 @@ impl Fabric for Host {
 pub(super) struct Member {
     pub(super) config: Config,
     pub(super) engine: Arc<dyn Engine>,
-    pub(super) options: Options,
     /// Known in advance only for a founder.
     id: Option<u64>,
     disk: Arc<log::MemDisk>,
@@ -189,9 +188,9 @@ impl Member {
             log_segment_bytes: 1 << 20,
             ..Config::default()
         };
-        let (options, id, generations, stop, task) = Default::default();
+        let (id, generations, stop, task) = Default::default();
         let (engine, disk) = (Arc::new(MemEngine::new()), Arc::new(log::MemDisk::new(true)));
-        Member { config, engine, options, id, disk, generations, stop, task }
+        Member { config, engine, id, disk, generations, stop, task }
     }
 
     pub(super) fn log_files(&self) -> usize {
@@ -274,18 +273,18 @@ impl Cluster {
         // The default aborts the process, and so all other tests, when this one fails.
         let fatal = Arc::new(|error: &log::Error| eprintln!("the log failed: {error}"));
         let seams = Seams {
-            disk: Arc::new(move |directory, _| {
+            disk: Some(Arc::new(move |directory, _| {
                 // The data directory's check for a lost log looks at real files.
                 std::fs::write(directory.join("in-memory"), "")?;
                 Ok(Arc::clone(&disk) as Arc<dyn log::Disk>)
-            }),
-            engine: Arc::new(engine),
+            })),
+            engine: Some(Arc::new(engine)),
             rng: StdRng::seed_from_u64(simulated::number() ^ n as u64),
             network: Network::InProcess(Arc::new(Host(n, Arc::clone(&self.links)))),
             log: log::Config { drive: log::Drive::Task, fatal, ..log::Config::default() },
             end: Arc::new(|reason| panic!("a member ended: {reason}")),
         };
-        let store = Store::build_with(member.config.clone(), member.options.clone(), seams).await?;
+        let store = Store::build(member.config.clone(), seams).await?;
         member.stop = CancellationToken::new();
         member.task = Some(fairlead_task::spawn(store.run(member.stop.clone())));
         Ok(())

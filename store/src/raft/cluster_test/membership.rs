@@ -218,7 +218,7 @@ async fn a_learner_confirms_no_read() {
     assert!(timeout(500 * MS, cluster.get(leader, "started")).await.is_err());
     #[cfg(feature = "planted")]
     {
-        crate::base::planted::any_on_this_thread(Some(crate::base::planted::NamedBug::LearnerCounted.into()));
+        crate::base::planted::on_this_thread(Some(crate::base::planted::Bug::LearnerCounted));
         cluster.get(leader, "started").await.expect("the planted bug shows here");
     }
 }
@@ -270,7 +270,7 @@ async fn a_forced_cluster_keeps_a_write_whose_commit_it_never_heard_of() {
     cluster.links().delay = 20 * MS;
     cluster.put(leader, "k", "acknowledged").await.unwrap();
     cluster.cut_off(&[leader]);
-    cluster.members[survivor].options.cluster.force_new_cluster = true;
+    cluster.members[survivor].config.cluster.force_new_cluster = true;
     // Twice: the flag is often left in place.
     for _ in 0..2 {
         cluster.stop(survivor).await;
@@ -292,7 +292,7 @@ async fn the_tick_advance_shortens_the_first_election() {
     for advance in [true, false] {
         for n in 0..3 {
             cluster.stop(n).await;
-            cluster.members[n].options.cluster.election_tick_advance = advance;
+            cluster.members[n].config.cluster.election_tick_advance = advance;
         }
         let began = Instant::now();
         cluster.start(0..3).await;

@@ -35,7 +35,7 @@ use tonic::{Code, Request};
 
 use self::harness::{Cluster, peer_url};
 use crate::base::config::{InitialCluster, Url};
-use crate::state::apply::{BatchId, encode_header};
+use crate::state::command::{BatchId, encode_header};
 use crate::storage::engine::Engine;
 use crate::storage::meta;
 
@@ -79,7 +79,7 @@ async fn a_deposed_leader_serves_no_read_on_delayed_responses_of_version_1_follo
 #[cfg(feature = "planted")]
 #[tokio::test(start_paused = true)]
 async fn the_planted_bug_serves_a_stale_read_on_delayed_responses() {
-    crate::base::planted::any_on_this_thread(Some(crate::base::planted::NamedBug::StaleReadAck.into()));
+    crate::base::planted::on_this_thread(Some(crate::base::planted::Bug::StaleReadAck));
     assert_eq!(read_at_a_deposed_leader(&[]).await.as_deref(), Some("old"));
 }
 

@@ -13,9 +13,9 @@ async fn grown(is_forced: bool, terms: usize) -> (Cluster, MemDisk) {
     cluster.start(0..1).await;
     if is_forced {
         cluster.stop(0).await;
-        cluster.members[0].options.cluster.force_new_cluster = true;
+        cluster.members[0].config.cluster.force_new_cluster = true;
         cluster.start(0..1).await;
-        cluster.members[0].options.cluster.force_new_cluster = false;
+        cluster.members[0].config.cluster.force_new_cluster = false;
     }
     cluster.stop(0).await;
     let copy = cluster.members[0].copy_log();

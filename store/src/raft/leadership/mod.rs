@@ -14,9 +14,10 @@ use std::sync::atomic::AtomicU64;
 
 use tokio::sync::{RwLock, RwLockReadGuard, watch};
 
-use crate::raft::base::consensus::{MemberId, Unserved};
+use crate::raft::base::consensus::MemberId;
 use crate::raft::peers::Peers;
 use crate::raft::storage::Replica;
+use crate::state::command::Unserved;
 
 /// What this member knows of the leader, and of its own fitness to lead.
 pub(crate) struct Leadership {

@@ -11,9 +11,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::Leadership;
-use crate::raft::base::consensus::{MemberId, Unserved};
+use crate::raft::base::consensus::MemberId;
 use crate::raft::base::types::LogId;
 use crate::raft::peers::callback::Dials;
+use crate::state::command::Unserved;
 
 /// Once a voter has responded, a stopping leader waits this long for a better one.
 const BETTER_VOTER_WAIT: Duration = Duration::from_millis(50);

@@ -11,9 +11,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use self::unapplied::Unapplied;
-use crate::base::planted::{self, NamedBug};
-use crate::raft::base::consensus::{LeaseTime, Unserved};
-use crate::raft::base::trace::Trace;
+use crate::base::planted::{self, Bug};
+use crate::raft::base::consensus::LeaseTime;
 use crate::raft::base::types::term_of;
 use crate::raft::leadership::Leadership;
 use crate::raft::leadership::fitness::monitor::Sample;
@@ -25,7 +24,10 @@ use crate::raft::storage::Replica;
 use crate::raft::storage::replica::timeout_with_extension;
 use crate::raft::writes::Writes;
 use crate::raft::writes::appender;
-use crate::state::apply::{Applied, Command, Proposal, encode_header};
+use crate::state::apply::Proposal;
+use crate::state::command::Unserved;
+use crate::state::command::{Command, encode_header};
+use crate::state::command::{Outcome, Refusal};
 use crate::state::lease;
 use crate::state::lease::ageing::{Periods, Service};
 use crate::state::member::version;
@@ -60,8 +62,8 @@ impl lease::Leadership for Leases {
         confirmed && *leads.borrow() == Some(term)
     }
 
-    async fn propose(&self, command: Command) -> Result<Applied, Unserved> {
-        self.writes.propose(command, &Trace::default()).await
+    async fn propose(&self, command: Command) -> Result<Result<Outcome, Refusal>, Unserved> {
+        self.writes.propose(command).await
     }
 
     async fn checkpoint(&self, checkpoints: Command) -> Result<(), Unserved> {
@@ -206,7 +208,7 @@ impl Leases {
     /// Renews a lease, where this member proves that it leads. `Some(None)`: no such lease, or its end is applied.
     pub(super) async fn renew_as_leader(&self, id: i64) -> Option<Option<i64>> {
         // It must not run out while the renewal waits. To extend a lease is safe without proof; to report that is not.
-        if self.leadership.leads() && !planted::is(NamedBug::LeasesAgeUnserved) {
+        if self.leadership.leads() && !planted::is(Bug::LeasesAgeUnserved) {
             self.replica.tables.lessor.lock().expect("no holder panics").renew(id, Instant::now());
         }
         if !self.barrier_for(id).await || self.is_fenced() {
@@ -223,8 +225,8 @@ impl Leases {
             drop(checkpointing.read().await);
             let checkpoints = vec![fairlead_proto::served::etcdserverpb::LeaseCheckpoint { id, remaining_ttl: 0 }];
             let request = fairlead_proto::served::etcdserverpb::LeaseCheckpointRequest { checkpoints };
-            let failure = match self.writes.propose(Command::LeaseCheckpoint(request), &Trace::default()).await {
-                Ok(applied) => applied.outcome.err().map(|refusal| refusal.to_string()),
+            let failure = match self.writes.propose(Command::LeaseCheckpoint(request)).await {
+                Ok(outcome) => outcome.err().map(|refusal| refusal.to_string()),
                 Err(error) => Some(error.to_string()),
             };
             if let Some(error) = failure {

@@ -11,7 +11,8 @@ use bytes::Bytes;
 use tokio::sync::Mutex;
 
 use crate::base::simulated;
-use crate::state::apply::{Command, Proposal, decode_header};
+use crate::state::apply::Proposal;
+use crate::state::command::{Command, decode_header};
 use crate::storage::log::Log;
 
 /// With more entries to apply, a renewal waits.

@@ -8,12 +8,12 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::time::{sleep, timeout};
 
-use crate::raft::base::consensus::Unserved;
 use crate::raft::base::trace::Trace;
 use crate::raft::base::types::{LogId, Vote, VoteRequest};
 use crate::raft::base::wire;
 use crate::raft::node::Node;
 use crate::state::apply::Proposal;
+use crate::state::command::Unserved;
 use crate::state::jump::Jump;
 use crate::state::member::version;
 

@@ -26,7 +26,7 @@ use tonic::Streaming;
 use super::client::Greeted;
 use super::contact::Contact;
 use super::network::unreachable;
-use crate::base::planted::{self, Bug, NamedBug};
+use crate::base::planted::{self, Bug};
 use crate::raft::base::timing::Timing;
 use crate::raft::base::types::{AppendError, AppendRequest, AppendResult, LogId, TypeConfig, term_of};
 use crate::raft::base::wire;
@@ -184,7 +184,7 @@ fn relay<S>(mut frames: S) -> (Either<ReceiverStream<Frame>, S>, BoxFuture<'stat
 where
     S: Stream<Item = Frame> + Send + Unpin + 'static,
 {
-    if planted::is(NamedBug::AppendsAtPeersPace) {
+    if planted::is(Bug::AppendsAtPeersPace) {
         return (Either::Right(frames), pending().boxed());
     }
     let (transport, taken) = mpsc::channel(1);

@@ -23,7 +23,7 @@ use crate::raft::storage::lineage;
 use crate::state::member::Seats;
 
 /// Makes a way to a peer URL, lazily.
-pub type Dial = Arc<dyn Fn(&str) -> Way + Send + Sync>;
+pub(crate) type Dial = Arc<dyn Fn(&str) -> Way + Send + Sync>;
 
 /// Puts the hello on each call.
 #[derive(Clone)]

@@ -11,8 +11,9 @@ use tonic::{Request, Response, Streaming};
 use tower::ServiceExt as _;
 
 use super::*;
+use crate::base::net::fabric::{Failure, InProcess};
 use crate::raft::base::types::Peer;
-use crate::raft::peers::{Contacts, Failure, Identity, InProcess, Incarnations, Peers, Way};
+use crate::raft::peers::{Contacts, Identity, Incarnations, Peers, Way};
 use crate::storage::engine::Batch;
 
 /// Keeps every request, as the transport does.
@@ -38,7 +39,8 @@ impl StateFiles for Hung {
 
 /// Sends a state of many pieces, which it creates in `directory`.
 async fn send_to(receiver: Hung, directory: &Path) -> Result<Option<Vote>, String> {
-    let (state, mut batch) = (StateDir::open(directory, crate::rocks_engine()).unwrap(), Batch::default());
+    let (state, mut batch) =
+        (StateDir::open(directory, crate::storage::engine::open::rocks_engine()).unwrap(), Batch::default());
     batch.put(
         Family::Latest,
         "k",
@@ -105,7 +107,11 @@ async fn a_restored_state_is_sent_as_rows_until_the_cluster_version_has_its_form
         let mut batch = Batch::default();
         batch.put(Family::Meta, schema::META_FORMAT, schema::FORMAT_4);
         batch.put(Family::Meta, meta::CLUSTER_VERSION, version.to_be_bytes().to_vec());
-        StateDir::open(directory.path(), crate::rocks_engine()).unwrap().engine().write(batch).unwrap();
+        StateDir::open(directory.path(), crate::storage::engine::open::rocks_engine())
+            .unwrap()
+            .engine()
+            .write(batch)
+            .unwrap();
         let offer = async {
             while receiver.0.lock().unwrap().is_empty() {
                 tokio::time::sleep(Duration::from_millis(2)).await;

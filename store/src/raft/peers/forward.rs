@@ -9,7 +9,7 @@ use fairlead_proto::peer::{
 use tonic::{Code, ConnectError, Request, Status};
 
 use super::client::Peers;
-use crate::base::planted::{self, NamedBug};
+use crate::base::planted::{self, Bug};
 use crate::raft::base::consensus::LeaseTime;
 
 /// In a call of `Failover.Propose`: the only term in which the batch may be appended.
@@ -115,7 +115,7 @@ pub(crate) fn outcome_of(status: &Status) -> Result<Forwarded, NotProposed> {
 /// one, if that has met a firewall's REJECT and then times out.
 pub(super) fn is_refused(status: &Status) -> bool {
     let causes = std::iter::successors(std::error::Error::source(status), |error| error.source());
-    let mut of_connect = causes.skip_while(|it| !it.is::<ConnectError>() && !planted::is(NamedBug::RefusalMeansUnsent));
+    let mut of_connect = causes.skip_while(|it| !it.is::<ConnectError>() && !planted::is(Bug::RefusalMeansUnsent));
     of_connect.any(is_connection_refused)
 }
 

@@ -10,7 +10,8 @@ use tower::ServiceExt;
 
 use super::Peers;
 use super::hello;
-use super::way::{Failure, Way};
+use super::way::Way;
+use crate::base::net::fabric::Failure;
 use crate::state::member::{Listed, version};
 
 /// The path of the member list, which a member without ids yet may read.

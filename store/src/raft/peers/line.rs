@@ -17,8 +17,9 @@ use tonic::transport::Channel;
 use tower::Service as _;
 
 use super::client::Dial;
-use super::way::{Failure, Way};
+use super::way::Way;
 use crate::base::config::Url;
+use crate::base::net::fabric::Failure;
 use crate::base::net::{Connector, Hangup};
 
 /// How long the transport may keep the request of a call that has ended.

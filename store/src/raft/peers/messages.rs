@@ -53,7 +53,7 @@ pub(crate) enum Cause {
 /// A voter that has lost the leader.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Witness {
+pub(crate) struct LeaderLossReport {
     /// Term and index. It votes only for a log that reaches this.
     pub(crate) last_log_id: Option<(u64, u64)>,
     pub(crate) may_campaign: bool,

@@ -24,7 +24,7 @@ use super::contact::{Contact, Contacts};
 use super::hello;
 use super::hello::Caller;
 use super::line::Line;
-use super::way::Failure;
+use crate::base::net::fabric::Failure;
 
 /// The way to one peer, at the URL that its contact has selected.
 #[derive(Clone)]

@@ -28,7 +28,7 @@ pub(super) mod vitals;
 mod way;
 mod witness;
 
-pub use client::Dial;
+pub(crate) use client::Dial;
 pub(crate) use client::Peers;
 pub(crate) use contact::Contacts;
 pub(crate) use forward::{Binding, Forwarded, NotProposed};
@@ -36,4 +36,4 @@ pub(crate) use hello::{Identity, Incarnations, put_version};
 pub(crate) use http_calls::{CLUSTER_ID_HEADER, Fetched, MEMBERS_PATH, fetch_members};
 pub(crate) use line::Dials;
 pub(crate) use network::Factory;
-pub use way::{Failure, InProcess, Way};
+pub(crate) use way::Way;

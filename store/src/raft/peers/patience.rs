@@ -80,7 +80,7 @@ mod tests {
     #[tokio::test]
     async fn state_bytes_counts_uncompressed_rows() {
         let directory = tempfile::tempdir().unwrap();
-        let engine = crate::rocks_engine()(directory.path()).unwrap();
+        let engine = crate::storage::engine::open::rocks_engine()(directory.path()).unwrap();
         let (_, mut writer) = mvcc::Mvcc::open(Arc::clone(&engine), mvcc::Config::default()).unwrap();
         let (key, value) = ("k".into(), vec![7; 4 << 20].into());
         let put = fairlead_proto::served::etcdserverpb::PutRequest { key, value, ..Default::default() };

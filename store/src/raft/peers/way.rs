@@ -9,11 +9,11 @@ use tonic::body::Body;
 use tonic::transport::Channel;
 use tower::Service;
 
-pub use crate::base::net::fabric::{Failure, InProcess};
+use crate::base::net::fabric::{Failure, InProcess};
 
 /// A way to one address; clones share it.
 #[derive(Clone, Debug)]
-pub enum Way {
+pub(crate) enum Way {
     /// A connection, made when first used and made anew when lost.
     Connection(Channel),
     /// No socket and no HTTP/2.

@@ -7,7 +7,7 @@ use tonic::Request;
 use super::forward::is_refused;
 use super::messages::Bulletin;
 use super::messages::Term;
-use super::messages::{Suspicion, Witness};
+use super::messages::{LeaderLossReport, Suspicion};
 use super::{Peers, callback};
 
 impl Peers {
@@ -33,7 +33,7 @@ impl Peers {
     }
 
     /// `None`: `voter` does not share the suspicion, did not respond, or is of a release that cannot tell.
-    pub(crate) async fn witness(&self, voter: u64, suspicion: Suspicion) -> Option<Witness> {
+    pub(crate) async fn witness(&self, voter: u64, suspicion: Suspicion) -> Option<LeaderLossReport> {
         let body = serde_json::to_vec(&suspicion).expect("numbers have a JSON form").into();
         let response = self.failover(voter)?.witness(Frame { body }).await.ok()?;
         serde_json::from_slice(&response.into_inner().body).ok()?

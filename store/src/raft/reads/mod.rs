@@ -26,10 +26,10 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::base::planted::{self, Bug};
-use crate::raft::base::consensus::Unserved;
 use crate::raft::leadership::Leadership;
 use crate::raft::peers::Peers;
 use crate::raft::storage::Replica;
+use crate::state::command::Unserved;
 use read_links::ReadLinks;
 pub(crate) use rounds::{Event, Transport};
 use rounds::{OVERDUE, Rounds, View};

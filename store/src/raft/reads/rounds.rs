@@ -82,7 +82,7 @@ impl View {
     /// None, unless the bug is planted.
     fn miscounted_learners(&self) -> impl Iterator<Item = u64> {
         let learners =
-            planted::is(planted::NamedBug::LearnerCounted).then(|| self.membership.membership().non_write_voter_ids());
+            planted::is(planted::Bug::LearnerCounted).then(|| self.membership.membership().non_write_voter_ids());
         learners.into_iter().flatten()
     }
 
@@ -200,7 +200,7 @@ impl Rounds {
     fn receive(&mut self, now: Instant, event: Event, view: &View) {
         match event {
             Event::Term { peer, round, term } if term == view.term => {
-                self.acknowledge(peer, if planted::is(planted::NamedBug::StaleReadAck) { self.newest } else { round });
+                self.acknowledge(peer, if planted::is(planted::Bug::StaleReadAck) { self.newest } else { round });
             }
             Event::Index { round, index, proved: true, .. } => {
                 self.complete_through(round, Some(Proof { index, led: None }));

@@ -96,7 +96,7 @@ fn a_late_acknowledgement_confirms_no_read_that_began_after_its_request() {
 #[cfg(feature = "planted")]
 #[test]
 fn the_planted_bug_accepts_a_late_acknowledgement() {
-    crate::base::planted::any_on_this_thread(Some(crate::base::planted::NamedBug::StaleReadAck.into()));
+    crate::base::planted::on_this_thread(Some(crate::base::planted::Bug::StaleReadAck));
     let mut leader = Member::new(1, THREE);
     leader.read();
     leader.pass(TIMEOUT);

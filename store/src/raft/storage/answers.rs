@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
-use crate::raft::base::consensus::Unserved;
 use crate::raft::base::trace::Progress;
-use crate::state::apply::{BatchId, Reply};
+use crate::state::apply::Reply;
+use crate::state::command::BatchId;
+use crate::state::command::Unserved;
 
 /// A client that waits for its command.
 pub(crate) type Waiter = oneshot::Sender<Result<Reply, Unserved>>;
@@ -127,7 +128,8 @@ impl Answers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::apply::{Answer, Outcome};
+    use crate::state::apply::Answer;
+    use crate::state::command::Outcome;
 
     fn applied() -> Reply {
         Reply { revision: 2, index: 1, answer: Answer::Command(Ok(Outcome::LeaseRevoke)) }

@@ -14,7 +14,7 @@ use std::sync::{Mutex, MutexGuard};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::raft::base::types::{Entry, EntryPayload, LogId, Payload, term_of};
-use crate::state::apply::HEADER_BYTES;
+use crate::state::command::HEADER_BYTES;
 
 /// The oldest term is kept, those of `--force-new-cluster`, and the newest ones.
 const TERMS_MAX: usize = 64;

@@ -18,11 +18,11 @@ use super::observed::Observed;
 use super::state_machine::StateMachine;
 use super::voting::Voting;
 use crate::base::metrics::Metrics;
-use crate::raft::base::consensus::Unserved;
 use crate::raft::base::timing::Timing;
 use crate::raft::base::types::{StoredMembership, TypeConfig};
 use crate::raft::base::wire;
 use crate::state::apply::Tables;
+use crate::state::command::Unserved;
 use crate::state::mvcc::Mvcc;
 
 /// How long apply may take for each key of a deleted range or a revoked lease: about ten times what a slow core needs.

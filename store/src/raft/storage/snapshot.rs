@@ -45,7 +45,7 @@ pub(crate) enum SnapshotData {
 
 /// Writes this member's state as a snapshot file.
 #[derive(Clone)]
-pub struct Exporter {
+pub(crate) struct Exporter {
     pub(crate) state: Arc<StateDir>,
     /// Where files for clients are made.
     pub(crate) folder: PathBuf,

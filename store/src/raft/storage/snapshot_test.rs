@@ -7,11 +7,11 @@ use fairlead_proto::served::etcdserverpb as pb;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::raft::OpenEngine;
 use crate::rpc::Snapshots;
 use crate::state::mvcc::{self, Mvcc, Writer};
 use crate::state::snapshot_file::{BLOCK_BYTES_TARGET, Scope, Summary};
 use crate::storage::engine::mem::MemEngine;
+use crate::storage::engine::open::OpenEngine;
 use crate::storage::engine::{Batch, Engine, Family, schema};
 
 struct Member {
@@ -145,7 +145,7 @@ fn a_streamed_backup_equals_the_file() {
 fn planted_backup_without_hold_loses_history() {
     let simulation = std::thread::spawn(|| {
         simulated::this_thread(1);
-        crate::base::planted::any_on_this_thread(Some(crate::base::planted::NamedBug::BackupWithoutHold.into()));
+        crate::base::planted::on_this_thread(Some(crate::base::planted::Bug::BackupWithoutHold));
         let mut member = Member::new(in_memory());
         member.put(3);
         let backup = Arc::clone(&member.exporter).begin();

@@ -16,7 +16,7 @@ use std::sync::{Arc, RwLock};
 
 use super::disk_work::{DiskWork, Operation};
 use crate::base::files::replace_file;
-pub use crate::storage::engine::open::OpenEngine;
+use crate::storage::engine::open::OpenEngine;
 use crate::storage::engine::{self, Engine};
 
 const OUTGOING_PREFIX: &str = "outgoing-";

@@ -70,7 +70,7 @@ struct Written {
     /// The entries that are left for the next group.
     rest: Entries,
     responders: Vec<Responder>,
-    answers: Vec<(apply::BatchId, Vec<apply::Reply>)>,
+    answers: Vec<(crate::state::command::BatchId, Vec<apply::Reply>)>,
     events: Vec<RevisionEvents>,
     membership: Option<StoredMembership>,
 }
@@ -136,9 +136,9 @@ fn apply_batch(
     id: LogId,
     batch: Bytes,
     begun: Instant,
-) -> Result<(apply::BatchId, Vec<apply::Reply>), apply::Error> {
+) -> Result<(crate::state::command::BatchId, Vec<apply::Reply>), apply::Error> {
     let (term, index) = (term_of(&id), id.index());
-    match apply::decode_header(&mut batch.clone()) {
+    match crate::state::command::decode_header(&mut batch.clone()) {
         Ok((id, _)) if answers.applying(&id, begun) => applying.proposals(term, index, batch),
         Ok((id, _)) => applying.without_replies(term, index, batch).map(|_| (id, Vec::new())),
         Err(source) => Err(apply::Error::Command { term, index, source }),

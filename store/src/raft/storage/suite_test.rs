@@ -22,7 +22,7 @@ use tempfile::TempDir;
 use super::answers::Answers;
 use super::log_store::LogStore;
 use super::snapshot::{Exporter, SnapshotData, Staging};
-use super::state_dir::{OpenEngine, StateDir};
+use super::state_dir::StateDir;
 use super::state_machine::StateMachine;
 use crate::base::metrics::Metrics;
 use crate::raft::base::types::{Entry, LogId, Membership, TypeConfig, log_id, term_of};
@@ -32,6 +32,7 @@ use crate::state::mvcc::{self, Mvcc};
 use crate::state::watch::{self, Hub};
 use crate::storage::engine::Engine;
 use crate::storage::engine::mem::MemEngine;
+use crate::storage::engine::open::OpenEngine;
 use crate::storage::log::{self, Log, MemDisk};
 
 /// A member's storage, as it is put together for a server, on memory.

@@ -18,7 +18,8 @@ use super::sequence::{Log, Sequence, Write};
 use crate::raft::base::types::{Payload, log_id};
 use crate::raft::peers::Forwarded;
 use crate::raft::peers::{Binding, NotProposed};
-use crate::state::apply::{BatchId, decode_header, entry};
+use crate::state::apply::entry;
+use crate::state::command::{BatchId, decode_header};
 
 /// Member processes that are remembered in one term. Further ones are served without a binding.
 const PROPOSERS_MAX: usize = 4096;

@@ -16,13 +16,15 @@ use std::sync::Arc;
 
 use tokio::sync::OnceCell;
 
-use crate::raft::base::consensus::Unserved;
 use crate::raft::base::trace::Trace;
 use crate::raft::leadership::Leadership;
 use crate::raft::peers::Peers;
 use crate::raft::reads::Reads;
 use crate::raft::storage::Replica;
-use crate::state::apply::{Applied, Command, Proposal, Reply};
+use crate::state::apply::{Proposal, Reply};
+use crate::state::command::Command;
+use crate::state::command::Unserved;
+use crate::state::command::{Outcome, Refusal};
 use proposer::{Pending, Queue};
 
 /// This member's waiting commands, and what it has appended for all members as their leader.
@@ -59,20 +61,15 @@ impl Writes {
         }
     }
 
-    /// Checks the size of a command that has not come through the services.
-    pub(super) fn admit(&self, command: Command) -> Result<Proposal, Unserved> {
+    /// For the leader's own commands on leases.
+    pub(super) async fn propose(&self, command: Command) -> Result<Result<Outcome, Refusal>, Unserved> {
+        // An expiry makes a revision.
+        self.replica.shutdown.run_until_cancelled(self.replica.settled.wait()).await.ok_or(Unserved::Stopped)?;
         if command.body_len() > self.request_bytes_max {
             return Err(Unserved::TooLarge);
         }
-        Ok(Proposal::Command(command))
-    }
-
-    /// For the leader's own commands on leases.
-    pub(super) async fn propose(&self, command: Command, trace: &Trace) -> Result<Applied, Unserved> {
-        // An expiry makes a revision.
-        self.replica.shutdown.run_until_cancelled(self.replica.settled.wait()).await.ok_or(Unserved::Stopped)?;
-        let reply = self.submit(self.admit(command)?, trace).await?;
-        reply.into_applied().ok_or(Unserved::Timeout)
+        let reply = self.submit(Proposal::Command(command), &Trace::default()).await?;
+        reply.into_outcome().ok_or(Unserved::Timeout)
     }
 
     /// Replicates a proposal and waits until this member has applied it. The caller has checked its size, and that the

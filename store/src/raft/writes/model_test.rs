@@ -11,11 +11,11 @@ use tonic::{ConnectError, Status};
 
 use super::rules::{self, Arrival, Attempts, InFlight, Next, Turn};
 use crate::base::model_check::{Machine, assert_finds, assert_holds, assert_safe};
-use crate::base::planted::NamedBug;
+use crate::base::planted::Bug;
 use crate::raft::peers::forward::outcome_of;
 use crate::raft::peers::{Binding, Forwarded, NotProposed};
-use crate::state::apply::BatchId;
 use crate::state::apply::batches::{Batches, Tracked};
+use crate::state::command::BatchId;
 use crate::storage::engine::Batch;
 
 const ONCE: &str = "a batch is applied at most once";
@@ -335,13 +335,13 @@ fn batches_are_applied_once_and_in_order_with_and_without_tracking() {
 
 #[test]
 fn each_planted_bug_is_found() {
-    use NamedBug::{RefusalMeansUnsent, ResendOverSnapshot, ResendUnbound, ResendUnproven};
+    use Bug::{RefusalMeansUnsent, ResendOverSnapshot, ResendUnbound, ResendUnproven};
     for bug in [RefusalMeansUnsent, ResendUnproven, ResendUnbound, ResendOverSnapshot] {
         assert_finds(Resend::new(false, Budget { batches: 1, ..SMALL }), bug, ONCE);
     }
-    assert_finds(Resend::new(false, Budget { mishaps: 0, ..SMALL }), NamedBug::OnlyLastBatchRemembered, ONCE);
-    assert_finds(Resend::new(true, Budget { batches: 1, ..SMALL }), NamedBug::BatchAppliedAgain, ONCE);
-    for bug in [NamedBug::ResendOutOfOrder, NamedBug::AppendOutOfOrder] {
+    assert_finds(Resend::new(false, Budget { mishaps: 0, ..SMALL }), Bug::OnlyLastBatchRemembered, ONCE);
+    assert_finds(Resend::new(true, Budget { batches: 1, ..SMALL }), Bug::BatchAppliedAgain, ONCE);
+    for bug in [Bug::ResendOutOfOrder, Bug::AppendOutOfOrder] {
         assert_finds(Resend::new(false, SMALL), bug, ORDER);
     }
 }
@@ -349,7 +349,7 @@ fn each_planted_bug_is_found() {
 #[test]
 fn tracking_alone_keeps_batches_once_and_in_order_whichever_other_rule_is_broken() {
     for bug in rules::HIDDEN_BY_TRACKING {
-        assert_safe(Resend::new(true, Budget { batches: 1, elections: 2, errors: 2, mishaps: 2 }), Some(bug.into()));
-        assert_safe(Resend::new(true, Budget { mishaps: 0, ..SMALL }), Some(bug.into()));
+        assert_safe(Resend::new(true, Budget { batches: 1, elections: 2, errors: 2, mishaps: 2 }), Some(bug));
+        assert_safe(Resend::new(true, Budget { mishaps: 0, ..SMALL }), Some(bug));
     }
 }

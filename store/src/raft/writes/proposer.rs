@@ -14,15 +14,16 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Writes;
-use super::resend::{Place, Sender};
+use super::resend::{InFlightBatch, Sender};
 use super::rules::{self, Submitted};
 use super::window::{Distance, Window, gathering};
 use crate::base::metrics::Server;
-use crate::raft::base::consensus::Unserved;
 use crate::raft::base::trace::{Progress, Trace};
 use crate::raft::storage::answers::Waiter;
 use crate::state::apply::batches::{self, Tracked};
-use crate::state::apply::{HEADER_BYTES, Proposal, Reply, encode_header};
+use crate::state::apply::{Proposal, Reply};
+use crate::state::command::Unserved;
+use crate::state::command::{HEADER_BYTES, encode_header};
 
 /// How late tokio's timer may be.
 const TIMER_SLACK: std::time::Duration = std::time::Duration::from_millis(2);
@@ -174,9 +175,12 @@ impl Drop for Pending<'_> {
 
 /// Runs until shutdown.
 pub(crate) async fn run(writes: Arc<Writes>, shutdown: CancellationToken) {
-    let (writes, sender) = (&*writes, Sender::default());
-    let (mut window, mut in_flight) = (Window::default(), FuturesUnordered::new());
-    let (mut batch, mut last_sent) = (0, Instant::now());
+    let writes = &*writes;
+    let sender = Sender::default();
+    let mut window = Window::default();
+    let mut in_flight = FuturesUnordered::new();
+    let mut batch = 0;
+    let mut last_sent = Instant::now();
     let mut wanted = None;
     let mut stopped = std::pin::pin!(shutdown.cancelled());
     loop {
@@ -201,7 +205,8 @@ pub(crate) async fn run(writes: Arc<Writes>, shutdown: CancellationToken) {
                 wanted = more.map(|(waiting, (more, wait))| (waiting + more, Instant::now() + wait));
             }
             pack = next, if pause.is_some() => {
-                let (bytes, commands) = (pack.entry.len() - HEADER_BYTES, pack.waiters.len());
+                let bytes = pack.entry.len() - HEADER_BYTES;
+                let commands = pack.waiters.len();
                 wanted = None;
                 if pack.waiters.iter().all(Waiter::is_closed) {
                     writes.queue.release(bytes);
@@ -209,9 +214,9 @@ pub(crate) async fn run(writes: Arc<Writes>, shutdown: CancellationToken) {
                 }
                 (batch, last_sent) = (batch + 1, Instant::now());
                 window.sent(bytes);
-                let place = sender.place(batch);
+                let registered = sender.register(batch);
                 in_flight.push(async move {
-                    propose(writes, place, pack).await;
+                    propose(writes, registered, pack).await;
                     (bytes, commands, last_sent.elapsed())
                 });
             }
@@ -231,8 +236,8 @@ fn distance(writes: &Writes, sender: &Sender) -> Option<Distance> {
 }
 
 /// Brings one batch into the log, and waits until it is applied here or its outcome stays unknown.
-async fn propose(writes: &Writes, place: Place<'_>, mut pack: Pack) {
-    let batch = place.batch;
+async fn propose(writes: &Writes, in_flight: InFlightBatch<'_>, mut pack: Pack) {
+    let batch = in_flight.batch;
     pack.progress.taken();
     writes.replica.answers.sweep();
     let count = u32::try_from(pack.waiters.len()).expect("an entry has few commands");
@@ -247,7 +252,7 @@ async fn propose(writes: &Writes, place: Place<'_>, mut pack: Pack) {
     }
     let entry = (pack.entry.freeze(), is_tracked);
     let applied = writes.replica.answers.expect(batch, pack.waiters, pack.progress);
-    match writes.replica.within_budget(std::pin::pin!(place.submit(writes, entry, applied))).await {
+    match writes.replica.within_budget(std::pin::pin!(in_flight.submit(writes, entry, applied))).await {
         Ok(Submitted::Resolved | Submitted::Unknown) => {}
         Ok(Submitted::Dead) => writes.replica.answers.refuse(batch, &Unserved::Stopped),
         // It has happened, and what it would have answered is not known here.
@@ -264,13 +269,14 @@ mod tests {
     use fairlead_proto::served::etcdserverpb as pb;
 
     use super::*;
-    use crate::state::apply::Command;
+    use crate::state::command::Command;
 
     #[tokio::test(start_paused = true)]
     async fn gathering_ends_with_enough_commands_a_full_entry_or_the_deadline() {
         let ms = Duration::from_millis;
         for (commands, value_bytes, took) in [(3, 1, 30), (3, ENTRY_BYTES_MAX, 10), (9, 1, 55)] {
-            let (queue, begun) = (Queue::new(INFLIGHT_BYTES_MAX), Instant::now());
+            let queue = Queue::new(INFLIGHT_BYTES_MAX);
+            let begun = Instant::now();
             let put = Command::Put(pb::PutRequest { value: vec![0; value_bytes].into(), ..Default::default() });
             let put = Proposal::Command(put);
             let clients = async {
@@ -288,7 +294,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_lone_command_after_a_burst_does_not_wait_for_the_timers_next_millisecond() {
-        let (queue, begun) = (Queue::new(INFLIGHT_BYTES_MAX), Instant::now());
+        let queue = Queue::new(INFLIGHT_BYTES_MAX);
+        let begun = Instant::now();
         queue.push(&Proposal::Command(Command::Put(pb::PutRequest::default())), &Trace::default()).unwrap();
         let wait = Duration::from_micros(300);
         queue.gather(12, begun + wait).await;

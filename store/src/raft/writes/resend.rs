@@ -26,12 +26,12 @@ const LATE_RESPONSE_HEARTBEATS: u32 = 2;
 pub(super) struct Sender(watch::Sender<InFlight>);
 
 /// A batch's place in the order. Later batches no longer wait for it once this is dropped.
-pub(super) struct Place<'a> {
+pub(super) struct InFlightBatch<'a> {
     in_flight: &'a watch::Sender<InFlight>,
     pub(super) batch: u64,
 }
 
-impl Drop for Place<'_> {
+impl Drop for InFlightBatch<'_> {
     fn drop(&mut self) {
         self.in_flight.send_modify(|it| _ = it.terms.remove(&self.batch));
     }
@@ -39,9 +39,9 @@ impl Drop for Place<'_> {
 
 impl Sender {
     /// Call in the order of the batches' numbers.
-    pub(super) fn place(&self, batch: u64) -> Place<'_> {
+    pub(super) fn register(&self, batch: u64) -> InFlightBatch<'_> {
         self.0.send_modify(|it| _ = it.terms.insert(batch, 0));
-        Place { in_flight: &self.0, batch }
+        InFlightBatch { in_flight: &self.0, batch }
     }
 
     /// Whether the leader of `term` takes only one batch at a time.
@@ -50,7 +50,7 @@ impl Sender {
     }
 }
 
-impl Place<'_> {
+impl InFlightBatch<'_> {
     /// Returns when `applied` has fired, or the outcome cannot be known. The caller sets the deadline.
     pub(super) async fn submit(
         &self,
@@ -60,7 +60,8 @@ impl Place<'_> {
     ) -> Submitted {
         let answers = &writes.replica.answers;
         loop {
-            let (term, installed) = (writes.leadership.wait_for_term(&|_| true).await, answers.last_installed());
+            let term = writes.leadership.wait_for_term(&|_| true).await;
+            let installed = answers.last_installed();
             let mut attempts = Attempts::default();
             match self.send_in_term(writes, term, &entry, &mut attempts).await {
                 Next::Await(index) => {
@@ -170,7 +171,7 @@ mod tests {
     #[test]
     fn batch_follows_the_last_earlier_one_that_is_still_in_flight() {
         let sender = Sender::default();
-        let [first, second, _third] = [1, 2, 3].map(|batch| sender.place(batch));
+        let [first, second, _third] = [1, 2, 3].map(|batch| sender.register(batch));
         sender.0.send_modify(|it| it.terms.extend([(1, 5), (2, 5)]));
         assert_eq!([after(&sender, 3, 5), after(&sender, 3, 6), after(&sender, 1, 6)], [Some(2), None, Some(0)]);
         drop(second);

@@ -11,19 +11,19 @@
 
 use std::collections::BTreeMap;
 
-use crate::base::planted::{self, NamedBug};
+use crate::base::planted::{self, Bug};
 use crate::raft::peers::{Binding, Forwarded, NotProposed};
 use crate::state::member::version;
 
 /// The bugs that tracking would hide. With one of them, batches go as in a cluster of mixed versions.
-pub(super) const HIDDEN_BY_TRACKING: [NamedBug; 7] = [
-    NamedBug::RefusalMeansUnsent,
-    NamedBug::ResendUnproven,
-    NamedBug::ResendUnbound,
-    NamedBug::ResendOverSnapshot,
-    NamedBug::ResendOutOfOrder,
-    NamedBug::AppendOutOfOrder,
-    NamedBug::OnlyLastBatchRemembered,
+pub(super) const HIDDEN_BY_TRACKING: [Bug; 7] = [
+    Bug::RefusalMeansUnsent,
+    Bug::ResendUnproven,
+    Bug::ResendUnbound,
+    Bug::ResendOverSnapshot,
+    Bug::ResendOutOfOrder,
+    Bug::AppendOutOfOrder,
+    Bug::OnlyLastBatchRemembered,
 ];
 
 /// Whether new batches are tracked.
@@ -56,7 +56,7 @@ impl InFlight {
         }
         match before {
             Some((after, sent_in)) if *sent_in >= term => Some(Turn::Bound(Binding { term, after: *after })),
-            Some(_) if !planted::is(NamedBug::ResendOutOfOrder) => None,
+            Some(_) if !planted::is(Bug::ResendOutOfOrder) => None,
             _ => Some(Turn::Bound(Binding { term, after: 0 })),
         }
     }
@@ -111,18 +111,18 @@ impl Attempts {
 
     /// Whether the sender must apply an entry of a later term before the batch may go to another leader.
     pub(super) fn need_proof(self) -> bool {
-        self.is_in_doubt && !planted::is(NamedBug::ResendUnproven)
+        self.is_in_doubt && !planted::is(Bug::ResendUnproven)
     }
 }
 
 /// Whether a batch goes on that the sender has not met up to an entry of a later term. A snapshot may have contained it.
 pub(super) fn resends(has_installed_snapshot: bool, is_tracked: bool) -> bool {
-    !has_installed_snapshot || is_tracked || planted::is(NamedBug::ResendOverSnapshot)
+    !has_installed_snapshot || is_tracked || planted::is(Bug::ResendOverSnapshot)
 }
 
 /// The term in which a leader of `current` tries to append an attempt that is `bound` to a term.
 pub(super) fn term_to_append_in(bound: u64, current: u64) -> u64 {
-    if planted::is(NamedBug::ResendUnbound) { current } else { bound }
+    if planted::is(Bug::ResendUnbound) { current } else { bound }
 }
 
 /// What a leader does with an attempt.
@@ -137,9 +137,9 @@ pub(super) enum Arrival {
 
 /// `last` is the sender's last batch that was appended in this term, or 0.
 pub(super) fn arrival(batch: u64, after: u64, last: u64) -> Arrival {
-    if batch == last || (batch < last && !planted::is(NamedBug::OnlyLastBatchRemembered)) {
+    if batch == last || (batch < last && !planted::is(Bug::OnlyLastBatchRemembered)) {
         Arrival::Passed
-    } else if after <= last || planted::is(NamedBug::AppendOutOfOrder) {
+    } else if after <= last || planted::is(Bug::AppendOutOfOrder) {
         Arrival::Due
     } else {
         Arrival::Early

@@ -213,7 +213,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn batch_whose_outcome_is_forgotten_is_not_appended_again() {
-        let (leader, batches) = (Leader::default(), 1..=BATCHES_MAX as u64 + 1);
+        let leader = Leader::default();
+        let batches = 1..=BATCHES_MAX as u64 + 1;
         for batch in batches.clone() {
             leader.calls(&[(batch, 0)]).await;
         }

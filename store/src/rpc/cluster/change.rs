@@ -23,7 +23,7 @@ const POLL: Duration = Duration::from_millis(50);
 
 /// This member's raft node.
 pub(in crate::rpc) fn node(ctx: &Context) -> Result<&Handle, Status> {
-    ctx.extras().node.as_ref().ok_or_else(|| Status::unimplemented("fairlead: this service runs without a raft node"))
+    ctx.node.as_ref().ok_or_else(|| Status::unimplemented("fairlead: this service runs without a raft node"))
 }
 
 /// Waits briefly for the cluster version that allows changes: a new cluster is about to raise it.
@@ -86,7 +86,7 @@ async fn decide(ctx: &Context, node: &Handle, request: &Request) -> Result<Step,
         let roster = idle_roster(ctx).await;
         let members = ctx.members.list();
         strict(&members, &links)?;
-        let seat = rules::seat_after(request, &members, ctx.extras().options.cluster.learners_max)?;
+        let seat = rules::seat_after(request, &members, ctx.config.cluster.learners_max)?;
         let member = match request {
             Request::Add(seat) => unused_id(&seat.peer_urls, &roster),
             Request::Promote(id) => require_ready(ctx, node, *id, caught_up)?,
@@ -143,7 +143,7 @@ fn require_ready(ctx: &Context, node: &Handle, learner: u64, caught_up: bool) ->
 /// leader raises it without that member. Returns `member`.
 async fn upgrade_without(ctx: &Context, node: &Handle, member: u64) -> u64 {
     let status = node.status();
-    match status.leader.filter(|_| ctx.log().cluster_version() < version::OPERATIONS) {
+    match status.leader.filter(|_| ctx.consensus.cluster_version() < version::OPERATIONS) {
         Some(leader) if leader == status.member => node.upgrade_without(member).await,
         Some(leader) => {
             let path = format!("{UPGRADE_PATH}/{member}");
@@ -158,7 +158,8 @@ async fn upgrade_without(ctx: &Context, node: &Handle, member: u64) -> u64 {
 /// Promotes a learner, here or at the leader.
 pub(super) async fn promote(ctx: &Context, learner: u64) -> Result<(), Status> {
     let node = node(ctx)?;
-    let (mut leaders, budget) = (ctx.consensus.watch_leader(), ctx.limits.request_timeout());
+    let mut leaders = ctx.consensus.watch_leader();
+    let budget = ctx.limits.request_timeout();
     let promoted = async {
         require_version(ctx).await?;
         loop {

@@ -16,7 +16,8 @@ use crate::raft::Trace;
 use crate::rpc::Context;
 use crate::rpc::status::Known;
 use crate::state::apply::requests::{Kept, RequestId, Skipped};
-use crate::state::apply::{Answer, Command, Outcome, Proposal, Reply};
+use crate::state::apply::{Answer, Proposal, Reply};
+use crate::state::command::{Command, Outcome};
 use crate::state::quota;
 
 /// In a request's metadata, asks for a ticket. In the response's, it is the ticket: a log index and the epoch, as 32 hex digits.
@@ -60,10 +61,11 @@ impl Context {
         trace: &Trace,
     ) -> Result<(i64, Outcome), Status> {
         // A cluster's epoch never changes, so apply need not check it again.
-        if self.extras().node.is_none() || self.members.request_epoch() != Some(epoch) {
+        if self.node.is_none() || self.members.request_epoch() != Some(epoch) {
             return Err(EXPIRED.into());
         }
-        let (cost, command) = (quota::txn_cost(&txn), Command::Txn(txn.clone()));
+        let cost = quota::txn_cost(&txn);
+        let command = Command::Txn(txn.clone());
         let identity = self.admit(&command, cost).await?;
         let Reply { revision, answer, .. } = self.submit(Proposal::Once(id, identity, command), trace).await?;
         match answer {
@@ -84,7 +86,8 @@ impl Context {
 
     /// What a branch of ranges returned at `revision`, unless that is compacted.
     async fn read_branch(&self, txn: pb::TxnRequest, succeeded: bool, revision: i64) -> Option<pb::TxnResponse> {
-        let (mut success, mut large) = (if succeeded { txn.success } else { txn.failure }, false);
+        let mut success = if succeeded { txn.success } else { txn.failure };
+        let mut large = false;
         for op in &mut success {
             let Some(Op::RequestRange(range)) = &mut op.request else { return None };
             large |= is_large(range);

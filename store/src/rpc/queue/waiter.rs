@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::Status;
 
-use super::{Place, created_at, delete, first, get, of_a_client, one, put, read, run, wait_for_turn};
+use super::{QueueKey, created_at, delete, first, get, of_a_client, one, put, read, run, wait_for_turn};
 use crate::rpc::Context;
 use crate::rpc::status::STOPPED;
 use crate::state::auth::Credentials;
@@ -27,7 +27,7 @@ const CLEAN_UP_PAUSE: Duration = Duration::from_millis(200);
 pub(crate) struct Waiter {
     ctx: Context,
     prefix: Bytes,
-    pub(in crate::rpc) place: Place,
+    pub(in crate::rpc) place: QueueKey,
     /// The revision at which it joined the queue.
     pub(crate) revision: i64,
     /// The revision at which it wrote the key, for as long as it has to wait.
@@ -39,7 +39,9 @@ pub(crate) struct Waiter {
 impl Waiter {
     /// Creates the key of `lease` under `name` with `value`, or takes over the one that exists.
     pub(crate) async fn join(ctx: &Context, name: &[u8], lease: i64, value: Option<Bytes>) -> Result<Waiter, Status> {
-        let (own, prefix, key) = (ctx.clone(), super::prefix(name), super::key(name, lease));
+        let own = ctx.clone();
+        let prefix = super::prefix(name);
+        let key = super::key(name, lease);
         let ((tell, told), call) = (oneshot::channel(), ctx.stopping().calls.token());
         // In a task, so that a call that is cancelled before it has learnt its place still gives it up.
         ctx.tasks().spawn_boxed(async move {
@@ -76,7 +78,8 @@ impl Waiter {
                     written = rewritten.revision;
                 }
             }
-            let (place, waiting_since) = (Place { key, created }, must_wait.then_some(written));
+            let place = QueueKey { key, created };
+            let waiting_since = must_wait.then_some(written);
             return Ok(Waiter { ctx: ctx.clone(), prefix, place, revision: placed.revision, waiting_since, call });
         }
     }
@@ -96,7 +99,7 @@ impl Waiter {
     }
 
     fn clean_up(&self, written: i64) -> pb::TxnRequest {
-        let Place { key, created } = &self.place;
+        let QueueKey { key, created } = &self.place;
         let is_unchanged = pb::Compare {
             target: CompareTarget::Mod as i32,
             target_union: Some(TargetUnion::ModRevision(written)),
@@ -129,11 +132,14 @@ async fn may_be_cleaned_up(ctx: &Context, prefix: &Bytes, own: &KeyValue) -> boo
 impl Drop for Waiter {
     fn drop(&mut self) {
         let Some(written) = self.waiting_since else { return };
-        let (key, txn, call) = (self.place.key.clone(), self.clean_up(written), self.call.clone());
+        let key = self.place.key.clone();
+        let txn = self.clean_up(written);
+        let call = self.call.clone();
         // The caller may have lost its rights.
         let ctx = self.ctx.with_caller(Credentials::of_root());
         self.ctx.tasks().spawn_boxed(async move {
-    let (_call, began) = (call, Instant::now());
+    let _call = call;
+    let began = Instant::now();
     while let Err(status) = run(&ctx, txn.clone()).await {
         if began.elapsed() >= CLEAN_UP_MAX || ctx.shutdown.run_until_cancelled(sleep(CLEAN_UP_PAUSE)).await.is_none() {
             let key = key.escape_ascii();

@@ -17,7 +17,7 @@ use crate::offline::recovery::POSITION_PATH;
 use crate::rpc::{self, Context};
 
 /// The client port: gRPC and HTTP on one router. What is neither is answered by a gRPC status or a 404, as it was asked.
-pub fn routes(ctx: &Context) -> Router {
+pub(crate) fn routes(ctx: &Context) -> Router {
     rpc::services(ctx).merge(super::router(ctx)).fallback(rpc::unknown)
 }
 
@@ -32,7 +32,7 @@ pub(crate) struct ClientRouters {
 impl ClientRouters {
     /// The gateway calls `services`. `routes` has those and the common pages.
     pub(crate) fn new(ctx: &Context, services: &Router, routes: Router, archive: Arc<Health>) -> ClientRouters {
-        let settings = &ctx.extras().options.http;
+        let settings = &ctx.config.http;
         let mut added = Router::new()
             .route("/debug/vars", any(vars::show))
             .route(super::LINKS_PATH, get(super::links::serve))
@@ -65,7 +65,7 @@ const DISCARD_TIME_MAX: std::time::Duration = std::time::Duration::from_secs(5);
 /// As in etcd, a certificate does not name the user of a gateway request, and a client that may expect it to is rejected.
 async fn reject_common_name(State(ctx): State<Context>, request: Request, next: Next) -> Response {
     let certificate = request.extensions().get::<Connection>().and_then(|connection| connection.certificate.as_deref());
-    if ctx.extras().auth.rejects_at_gateway(certificate) {
+    if ctx.auth.rejects_at_gateway(certificate) {
         // Over HTTP/2 an unread body resets the stream, and curl then drops the response.
         let body = axum::body::to_bytes(request.into_body(), DISCARD_BYTES_MAX);
         drop(tokio::time::timeout(DISCARD_TIME_MAX, body).await);

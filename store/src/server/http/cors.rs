@@ -38,7 +38,7 @@ async fn serve(State(ctx): State<Context>, request: Request, next: Next) -> Resp
     if super::is_grpc(request.headers()) && !request.headers().contains_key(header::ORIGIN) {
         return next.run(request).await;
     }
-    let (origins, origin) = (&ctx.extras().options.http.cors, request.headers().get(header::ORIGIN));
+    let (origins, origin) = (&ctx.config.http.cors, request.headers().get(header::ORIGIN));
     let allows_all = origins.iter().any(|origin| origin == "*") || (origins.is_empty() && origin.is_none());
     let allowed = if allows_all {
         Some(HeaderValue::from_static("*"))

@@ -8,8 +8,8 @@ use http_body_util::BodyExt;
 use tower::ServiceExt;
 
 use super::*;
-use crate::raft::Unserved;
 use crate::rpc::testing::{MEMBER, context};
+use crate::state::command::Unserved;
 
 async fn ask(router: Router, method: &str, path: &str) -> (StatusCode, String) {
     let request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();

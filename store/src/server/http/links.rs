@@ -25,7 +25,7 @@ pub struct Links {
 }
 
 pub(super) async fn serve(State(ctx): State<Context>) -> Response {
-    let Some(node) = &ctx.extras().node else { return StatusCode::NOT_FOUND.into_response() };
+    let Some(node) = &ctx.node else { return StatusCode::NOT_FOUND.into_response() };
     let (unreachable, only_dialling) = node.unreachable_peers();
     let links = Links { member: node.status().member, unreachable, only_dialling };
     let body = serde_json::to_string(&links).expect("numbers have a JSON form");

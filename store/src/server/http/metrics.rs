@@ -44,7 +44,7 @@ fn refresh(ctx: &Context) {
     server.cluster_version.with_label_values(&[cluster_version.trim_end_matches(".0")]).set(1);
     ctx.metrics.release.build_info.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
     ctx.metrics.release.cluster_version.set(ctx.members.cluster_version().into());
-    let checks = &ctx.extras().options.cluster;
+    let checks = &ctx.config.cluster;
     let gates = [
         ("InitialCorruptCheck", checks.initial_corrupt_check),
         ("CompactHashCheck", !checks.compact_hash_check_interval.is_zero()),
@@ -54,7 +54,7 @@ fn refresh(ctx: &Context) {
         server.feature_enabled.with_label_values(&[name, "ALPHA"]).set(i64::from(is_on));
     }
     server.quota_backend_bytes.set(ctx.quota.bytes().unwrap_or(-1));
-    let is_fit = ctx.extras().node.as_ref().is_none_or(|node| node.problem().is_none());
+    let is_fit = ctx.node.as_ref().is_none_or(|node| node.problem().is_none());
     server.healthcheck.with_label_values(&["readyz", "fitness"]).set(i64::from(is_fit));
     server.alarms.reset();
     for alarm in ctx.active_alarms() {
@@ -73,6 +73,6 @@ fn refresh(ctx: &Context) {
     mvcc.watcher_total.set(count(watch.watchers));
     mvcc.slow_watcher_total.set(count(watch.slow_watchers));
     mvcc.pending_events_total.set(count(watch.pending_responses));
-    ctx.metrics.lease.auth_revision.set(signed(ctx.extras().auth.revision()));
+    ctx.metrics.lease.auth_revision.set(signed(ctx.auth.revision()));
     ctx.metrics.process.refresh();
 }

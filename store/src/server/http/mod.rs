@@ -26,17 +26,16 @@ use http::{HeaderMap, Method, StatusCode, header};
 pub(crate) use self::client::ClientRouters;
 pub(crate) use self::peer::peer_routes;
 pub(crate) use self::traces::Traces;
-pub use crate::options::http::{Settings, Tracing};
 use crate::rpc::Context;
 pub use links::{LINKS_PATH, Links};
 
 /// The client port's pages.
-pub fn router(ctx: &Context) -> Router {
+pub(crate) fn router(ctx: &Context) -> Router {
     metrics_router(ctx).merge(Router::new().route("/version", any(version::show)).with_state(ctx.clone()))
 }
 
 /// The pages of `--listen-metrics-urls`.
-pub fn metrics_router(ctx: &Context) -> Router {
+pub(crate) fn metrics_router(ctx: &Context) -> Router {
     Router::new()
         .route("/health", any(health::show))
         .route("/metrics", any(metrics::show))

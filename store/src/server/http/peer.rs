@@ -16,7 +16,7 @@ use crate::server::tasks::corruption;
 
 /// The `/members` paths of the peer port.
 pub(crate) fn peer_routes(ctx: &Context, health: Arc<archive::Health>) -> Router {
-    let wishes = move |State(ctx): State<Context>| ready(Json(archive::wishes(&ctx.extras().options, &health)));
+    let wishes = move |State(ctx): State<Context>| ready(Json(archive::wishes(&ctx.config, &health)));
     let for_members = Router::new().route(corruption::PATH, post(hash)).route(archive::WISHES_PATH, post(wishes));
     ClusterService::new(ctx.clone()).peer_routes(for_members)
 }

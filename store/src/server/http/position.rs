@@ -12,7 +12,7 @@ use crate::storage::log::salvage::after;
 const CONFIRMATION_MAX: std::time::Duration = std::time::Duration::from_secs(3);
 
 pub(super) async fn serve(State(ctx): State<Context>) -> Response {
-    let Some(node) = &ctx.extras().node else { return StatusCode::NOT_FOUND.into_response() };
+    let Some(node) = &ctx.node else { return StatusCode::NOT_FOUND.into_response() };
     // A member still names a leader for a while after the quorum is lost.
     let has_quorum = node.status().leader.is_some()
         && matches!(tokio::time::timeout(CONFIRMATION_MAX, ctx.consensus.read_barrier()).await, Ok(Ok(())));

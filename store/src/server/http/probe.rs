@@ -15,8 +15,8 @@ use http::{Method, StatusCode, header};
 
 use super::health::{Queries, values};
 use super::only_get;
-use crate::raft::Unserved;
 use crate::rpc::Context;
+use crate::state::command::Unserved;
 
 const PATIENCE_AFTER_FAILURE: Duration = Duration::from_millis(500);
 
@@ -46,7 +46,7 @@ impl Check {
         match self {
             Check::Fitness if ctx.stopping().unready.is_cancelled() => Err("the member is stopping".into()),
             Check::Fitness => {
-                let problem = ctx.extras().node.as_ref().and_then(|node| node.problem());
+                let problem = ctx.node.as_ref().and_then(|node| node.problem());
                 problem.map_or(Ok(()), |problem| Err(problem.to_string()))
             }
             Check::DataCorruption if ctx.alarms.corrupt() => Err("alarm activated: CORRUPT".into()),

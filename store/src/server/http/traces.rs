@@ -28,7 +28,7 @@ pub(crate) struct Traces(Option<Tracer>);
 impl Traces {
     /// Starts the exporter, which runs until the member stops.
     pub(crate) fn start(ctx: &Context) -> Result<Traces, String> {
-        let Some(settings) = &ctx.extras().options.http.tracing else { return Ok(Traces(None)) };
+        let Some(settings) = &ctx.config.http.tracing else { return Ok(Traces(None)) };
         let ratio = f64::from(settings.samples_per_million) / 1e6;
         let tracer = Tracer::start(&settings.address, &settings.service_name, &settings.instance_id, ratio)?;
         tracing::info!(

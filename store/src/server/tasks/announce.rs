@@ -3,8 +3,10 @@
 use fairlead_proto::served::etcdserverpb as pb;
 
 use crate::base::config::Config;
+use crate::raft::Trace;
 use crate::raft::{self, Consensus, Handle};
 use crate::rpc;
+use crate::state::apply::Proposal;
 use crate::state::command::Command;
 
 /// Publishes this member's name and client URLs, and says that it is ready.
@@ -21,10 +23,11 @@ pub(crate) async fn publish(config: Config, membership: raft::Membership, handle
     };
     let command = Command::MemberPublish { member, incarnation: membership.incarnation };
     loop {
+        let trace = Trace::default();
         let proposed = tokio::select! {
             biased;
             () = context.shutdown.cancelled() => return,
-            proposed = handle.propose(command.clone()) => proposed,
+            proposed = handle.replicate(Proposal::Command(command.clone()), &trace) => proposed,
         };
         match proposed {
             Ok(_) => break,
@@ -41,7 +44,7 @@ pub(crate) async fn publish(config: Config, membership: raft::Membership, handle
         }
     }
     while let Err(error) = handle.confirmed().await {
-        if error == raft::Unserved::Stopped {
+        if error == crate::state::command::Unserved::Stopped {
             return;
         }
     }

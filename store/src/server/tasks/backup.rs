@@ -10,8 +10,8 @@ use std::time::{Duration, SystemTime};
 use prometheus::{IntCounter, IntGauge, Registry};
 use tokio::time::Instant;
 
+use crate::base::config::backup::Settings;
 use crate::base::simulated;
-use crate::offline::backup::Settings;
 use crate::offline::backup::directory::{Backup, Directory};
 use crate::offline::backup::early::early_gap;
 use crate::rpc::Context;
@@ -55,7 +55,7 @@ impl Metrics {
 
 /// Runs until the member stops.
 pub(crate) async fn run(ctx: Context, data_dir: PathBuf, incarnation: u64, founders: Option<Vec<u64>>) {
-    let settings = &ctx.extras().options.backup;
+    let settings = &ctx.config.backup;
     let Some(path) = settings.directory.clone() else { return };
     let member = ctx.consensus.status().member;
     if let Some(founders) = founders {

@@ -12,7 +12,9 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use crate::raft::Handle;
+use crate::raft::Trace;
 use crate::rpc::Context;
+use crate::state::apply::Proposal;
 use crate::state::command::Command;
 use crate::state::mvcc;
 
@@ -125,7 +127,7 @@ pub(crate) async fn check_at_start(ctx: &Context, node: &Handle) -> Result<(), S
 
 /// Runs the periodic check and the check after compactions while this member leads, until shutdown.
 pub(crate) async fn run(ctx: Context, node: Handle) {
-    let settings = &ctx.extras().options.cluster;
+    let settings = &ctx.config.cluster;
     let periodic = async {
         while due(&node, settings.corrupt_check_interval).await {
             check(&ctx, &node, ctx.mvcc.revision()).await;
@@ -195,8 +197,13 @@ async fn raise(ctx: &Context, member_id: u64, survey: &Survey) -> bool {
     let (member, found) = (format!("{member_id:x}"), survey.describe());
     tracing::error!(target: "corruption", member, found, "found data inconsistency between members; raising the CORRUPT alarm");
     let action = pb::alarm_request::AlarmAction::Activate as i32;
-    let raised =
-        ctx.consensus.propose(Command::Alarm(pb::AlarmRequest { member_id, action, alarm: alarm as i32 })).await;
+    let raised = ctx
+        .consensus
+        .replicate(
+            Proposal::Command(Command::Alarm(pb::AlarmRequest { member_id, action, alarm: alarm as i32 })),
+            &Trace::default(),
+        )
+        .await;
     raised
         .inspect_err(|error| tracing::warn!(target: "corruption", %error, "failed to raise the CORRUPT alarm"))
         .is_ok()

@@ -18,8 +18,9 @@ use crate::archive;
 use crate::base::simulated;
 use crate::base::time::Time;
 use crate::offline::backup::directory::highest_revision;
-use crate::raft::{Handle, Jumped, Unserved};
+use crate::raft::{Handle, Jumped};
 use crate::rpc::Context;
+use crate::state::command::Unserved;
 use crate::state::data_dir::{Past, birth};
 use crate::state::jump::{Jump, Mark};
 
@@ -36,8 +37,8 @@ const REPORT_EVERY: Duration = Duration::from_secs(5);
 
 /// Call before Raft runs. The future ends when the member stops.
 pub(crate) fn begin(ctx: Context, node: Handle, past: Past) -> impl Future<Output = ()> {
-    let options = &ctx.extras().options;
-    let has_outside = options.backup.directory.is_some() || options.archive.destination.is_some();
+    let config = &ctx.config;
+    let has_outside = config.backup.directory.is_some() || config.archive.destination.is_some();
     let is_sure = past.mark.is_none() && !past.is_copy && (past.is_fresh || !has_outside);
     if is_sure {
         node.settle();
@@ -171,15 +172,15 @@ async fn catch_up(node: &Handle, past: &Past) -> Result<(), Unserved> {
 
 /// The highest revisions of this cluster in the scheduled backups and in the archive. A part that cannot be read hides no other.
 async fn outside_revisions(ctx: &Context, node: &Handle, is_marked: bool) -> Vec<io::Result<i64>> {
-    let options = &ctx.extras().options;
+    let config = &ctx.config;
     let ids: Vec<u64> = ctx.members.roster().seats.into_keys().chain([node.status().member]).collect();
-    let backups = options.backup.directory.clone().map(|path| archive::detached(move || highest_revision(&path, &ids)));
+    let backups = config.backup.directory.clone().map(|path| archive::detached(move || highest_revision(&path, &ids)));
     let backed_up = async {
         let Some(backups) = backups else { return Ok(0) };
         backups.await.map(|found| found.map_or(0, |(revision, _)| revision))
     };
     let archived = async {
-        let Some(destination) = options.archive.destination.clone() else { return Ok(Vec::new()) };
+        let Some(destination) = config.archive.destination.clone() else { return Ok(Vec::new()) };
         // A member that was killed may have its epoch only in the log.
         let epoch = ctx.members.request_epoch();
         let cluster = node.status().cluster;

@@ -22,10 +22,10 @@ use super::stopwatch::Stopwatch;
 use super::tally::{self, Tally};
 use super::{entry, fence};
 use crate::base::metrics::Metrics;
-use crate::base::planted::{self, NamedBug};
+use crate::base::planted::{self, Bug};
 use crate::state::alarm::{self, Alarms};
 use crate::state::auth::{self, Auth, Identity};
-use crate::state::command::{self, Applied, BatchId, Command, Outcome, Refusal};
+use crate::state::command::{self, BatchId, Command, Outcome, Refusal};
 use crate::state::lease::{self, Lessor};
 use crate::state::member::{self, Members, version};
 use crate::state::mvcc::{self, Group, Mvcc, Writer};
@@ -90,7 +90,7 @@ impl Tables {
     ///
     /// # Errors
     /// [`Error::Load`], [`Error::Engine`].
-    pub fn reload(&self, engine: &dyn Engine) -> Result<(), Error> {
+    pub(crate) fn reload(&self, engine: &dyn Engine) -> Result<(), Error> {
         let load = |what| move |reason: String| Error::Load { what, reason };
         let snapshot = engine.snapshot();
         let cluster_version = meta::cluster_version(&*snapshot)?.unwrap_or(version::FIRST);
@@ -125,7 +125,7 @@ fn loaded<'a>(batches: &'a mut Option<Batches>, group: &Group<'_>) -> Result<&'a
 }
 
 /// One entry's answers, for the member that proposed it.
-pub type Answers = (BatchId, Vec<Applied>);
+pub type Answers = (BatchId, Vec<Result<Outcome, Refusal>>);
 
 /// The single writer.
 pub struct Applier {
@@ -144,7 +144,7 @@ pub struct Applier {
 }
 
 /// Called for each member that publishes itself: id and incarnation.
-pub type Published = Box<dyn Fn(u64, u64) + Send + Sync>;
+pub(crate) type Published = Box<dyn Fn(u64, u64) + Send + Sync>;
 
 impl Applier {
     /// The writer of `mvcc`, its tables, and the hub that hears of changes. A group that takes longer than `slow` is logged
@@ -184,10 +184,10 @@ impl Applier {
     ///
     /// # Errors
     /// [`Error`]; the member must end.
-    pub fn replace_engine(&mut self, engine: Arc<dyn Engine>) -> Result<(), Error> {
+    pub(crate) fn replace_engine(&mut self, engine: Arc<dyn Engine>) -> Result<(), Error> {
         fail::fail_point!("applyAfterOpenSnapshot");
         // First, so that the new data is never read with the old permissions.
-        if !planted::is(NamedBug::AuthNotReloaded) {
+        if !planted::is(Bug::AuthNotReloaded) {
             load_auth(&self.auth, &*engine)?;
         }
         self.mvcc.replace_engine(&mut self.writer, Arc::clone(&engine))?;
@@ -221,7 +221,7 @@ impl Applying<'_> {
     /// [`Error`]; the member must end.
     pub fn entry(&mut self, term: u64, index: u64, body: Bytes) -> Result<Answers, Error> {
         let (id, replies) = self.proposals(term, index, body)?;
-        Ok((id, replies.into_iter().filter_map(Reply::into_applied).collect()))
+        Ok((id, replies.into_iter().filter_map(Reply::into_outcome).collect()))
     }
 
     /// Applies an entry for which no client waits here, without reading its ranges and `prev_kv`. Returns the revision after it.

@@ -14,7 +14,7 @@ use std::ops::ControlFlow;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
 use super::stamp::commands_length;
-use crate::base::planted::{self, NamedBug};
+use crate::base::planted::{self, Bug};
 use crate::state::command::{BatchId, decode_header, encode_header};
 use crate::storage::engine::{self, Batch, Direction, Family, Snapshot};
 pub(crate) use crate::storage::meta::BATCHES as TABLE;
@@ -86,7 +86,8 @@ pub(crate) struct Batches {
 
 impl Batches {
     pub(crate) fn load(snapshot: &dyn Snapshot) -> Result<Batches, engine::Error> {
-        let (mut batches, mut is_intact) = (Batches::default(), true);
+        let mut batches = Batches::default();
+        let mut is_intact = true;
         snapshot.scan(Family::Meta, TABLE, Some(TABLE_END), Direction::Ascending, &mut |key, value| {
             match (pair(&key[TABLE.len()..]), pair(value), <[u8; 8]>::try_from(value)) {
                 (Some(process), Some((batch, index)), _) => {
@@ -104,7 +105,7 @@ impl Batches {
     /// Whether the batch has no effect: it, or a later one of its process, was or may have been applied.
     pub(crate) fn skips(&self, Tracked { id, since }: Tracked) -> bool {
         let last = self.processes.get(&(id.member, id.boot));
-        last.map_or(since <= self.horizon, |last| id.batch <= last.batch) && !planted::is(NamedBug::BatchAppliedAgain)
+        last.map_or(since <= self.horizon, |last| id.batch <= last.batch) && !planted::is(Bug::BatchAppliedAgain)
     }
 
     /// Returns whether the batch at `index` is to be applied, and records it if so.
@@ -158,7 +159,9 @@ mod tests {
 
     #[test]
     fn a_full_table_evicts_idle_processes_and_never_applies_their_batches_again() {
-        let (engine, mut rows, mut batches) = (MemEngine::new(), Batch::default(), Batches::default());
+        let engine = MemEngine::new();
+        let mut rows = Batch::default();
+        let mut batches = Batches::default();
         let end = PROCESSES_MAX as u64 + 10;
         for boot in 1..end {
             assert!(batches.admit(tracked(boot, 1, 2 * boot), 2 * boot, &mut rows));

@@ -12,8 +12,9 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use super::requests::{Kept, RequestId, Skipped};
-use super::{Answer, Applier, BatchId, Command, Outcome, Proposal, Tables, encode_header};
+use super::{Answer, Applier, Proposal, Tables};
 use crate::base::metrics::Metrics;
+use crate::state::command::{BatchId, Command, Outcome, encode_header};
 use crate::state::lease::Lessor;
 use crate::state::mvcc::{self, Mvcc};
 use crate::state::watch::{self, Hub};
@@ -131,7 +132,7 @@ fn entry_returns_its_ranges_and_they_fill_the_group() {
     let (mut applying, reads) = (applier.begin(), entry(&Proposal::Command(Command::Txn(txn(vec![get(0); 50])))));
     applying.without_replies(1, 1, reads.clone()).unwrap();
     assert!(!applying.is_full());
-    let Ok(Outcome::Txn(response)) = applying.entry(1, 2, reads).unwrap().1.remove(0).outcome else { panic!() };
+    let Ok(Outcome::Txn(response)) = applying.entry(1, 2, reads).unwrap().1.remove(0) else { panic!() };
     let is_whole =
         |op: &&pb::ResponseOp| matches!(&op.response, Some(Response::ResponseRange(it)) if it.kvs.len() == 2);
     assert_eq!(response.responses.iter().filter(is_whole).count(), 50);

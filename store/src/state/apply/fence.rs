@@ -2,7 +2,8 @@
 
 use prost::Message as _;
 
-use super::{Command, Proposal, Tables};
+use super::{Proposal, Tables};
+use crate::state::command::Command;
 use crate::state::fence::{Fence, KEY};
 use crate::state::jump::Jump;
 use crate::state::member::Answer;
@@ -34,7 +35,8 @@ pub(crate) fn defer(jump: Jump, tables: &Tables, batch: &mut Batch) {
 
 /// Applies the proposal `next`, which is in the entry at `index`.
 pub(crate) fn apply(next: Fence, index: u64, tables: &Tables, batch: &mut Batch) -> Answer {
-    let (mirror, next) = (tables.members.fence(), Fence { index, ..next });
+    let mirror = tables.members.fence();
+    let next = Fence { index, ..next };
     if !next.follows(mirror.get()) {
         return Answer::Conflict;
     }

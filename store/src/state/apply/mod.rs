@@ -14,13 +14,10 @@ pub(crate) mod stamp;
 mod stopwatch;
 mod tally;
 
-pub use applier::{Answers, Applier, Applying, Error, Published, Tables};
+pub(crate) use applier::Applying;
+pub use applier::{Answers, Applier, Error, Tables};
 pub use log_reader::{LogReader, Logged};
 pub(crate) use offline::offline_applier;
 pub(crate) use proposal::{Answer, Proposal, Reply};
 
-pub use crate::state::command::{
-    Applied, BatchId, Command, Error as CommandError, HEADER_BYTES, Outcome, Refusal, VERSION, decode_header,
-    encode_header,
-};
 pub(crate) use proposal::has_jump;

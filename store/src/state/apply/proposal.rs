@@ -9,7 +9,7 @@ use prost::Message;
 
 use super::requests::{RequestId, Skipped};
 use crate::state::auth::Identity;
-use crate::state::command::{Applied, Command, Error, Outcome, Refusal, txn};
+use crate::state::command::{Command, Error, Outcome, Refusal, txn};
 use crate::state::fence::Fence;
 use crate::state::jump::Jump;
 use crate::state::member::version;
@@ -66,10 +66,10 @@ pub(crate) struct Reply {
 }
 
 impl Reply {
-    /// The reply as that of a [`Command`], if it is one.
-    pub(crate) fn into_applied(self) -> Option<Applied> {
+    /// The result of a [`Command`], if this is the reply to one.
+    pub(crate) fn into_outcome(self) -> Option<Result<Outcome, Refusal>> {
         let Answer::Command(outcome) = self.answer else { return None };
-        Some(Applied { revision: self.revision, index: self.index, outcome })
+        Some(outcome)
     }
 }
 
@@ -185,7 +185,8 @@ fn decode_once(mut body: Bytes) -> Option<Proposal> {
 }
 
 fn decode_stamped(mut body: Bytes) -> Option<Proposal> {
-    let (revision, length) = (body.try_get_u64().ok()?, body.try_get_u32().ok()? as usize);
+    let revision = body.try_get_u64().ok()?;
+    let length = body.try_get_u32().ok()? as usize;
     let name = (length <= body.len()).then(|| body.split_to(length))?;
     let command = Command::decode(&mut body).ok()?;
     body.is_empty().then_some(Proposal::Stamped(Identity { name, revision }, command))
@@ -201,7 +202,8 @@ fn split_body(buf: &mut Bytes) -> Result<(u8, Bytes), Error> {
     if buf.remaining() < 5 {
         return Err(Error::Truncated);
     }
-    let (kind, length) = (buf.get_u8(), buf.get_u32() as usize);
+    let kind = buf.get_u8();
+    let length = buf.get_u32() as usize;
     if buf.remaining() < length {
         return Err(Error::Truncated);
     }

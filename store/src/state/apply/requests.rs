@@ -14,7 +14,7 @@ use pb::response_op::Response;
 use prost::Message;
 use sha2::{Digest, Sha256};
 
-use crate::base::planted::{self, NamedBug};
+use crate::base::planted::{self, Bug};
 use crate::state::auth::Identity;
 use crate::state::command::{Command, Outcome, Refusal};
 use crate::storage::engine::{self, Batch, Direction, Family, Snapshot};
@@ -128,7 +128,10 @@ impl Record {
 
     fn decode(mut value: &[u8]) -> Option<Record> {
         let mut number = || value.try_get_u64().ok();
-        let (sequence, index, user, revision) = (number()?, number()?, number()?, number()?.cast_signed());
+        let sequence = number()?;
+        let index = number()?;
+        let user = number()?;
+        let revision = number()?.cast_signed();
         let kept = match value {
             [] => Kept::Nothing,
             [kind @ (0 | 1)] => Kept::Branch { succeeded: *kind == 1 },
@@ -178,7 +181,7 @@ impl Requests {
 
     /// `None` if the attempt is to be applied.
     pub(super) fn skip(&self, Attempt { id, user, index }: Attempt) -> Option<Skipped> {
-        if planted::is(NamedBug::RequestIdForgotten) {
+        if planted::is(Bug::RequestIdForgotten) {
             return None;
         }
         match self.slots.get(&id.slot) {
@@ -259,7 +262,8 @@ mod tests {
 
     #[test]
     fn only_a_slots_next_request_of_the_same_user_is_applied() {
-        let (mut requests, kept) = (Requests::default(), Kept::Branch { succeeded: false });
+        let mut requests = Requests::default();
+        let kept = Kept::Branch { succeeded: false };
         let of = |name: &'static str, sequence| {
             Attempt::new(
                 RequestId { slot: 1, sequence, since: 5 },
@@ -278,7 +282,9 @@ mod tests {
 
     #[test]
     fn a_full_table_evicts_idle_slots_and_never_applies_their_requests_again() {
-        let (engine, mut batch, mut requests) = (MemEngine::new(), Batch::default(), Requests::default());
+        let engine = MemEngine::new();
+        let mut batch = Batch::default();
+        let mut requests = Requests::default();
         let end = SLOTS_MAX as u64 + 10;
         let kinds = [Kept::Nothing, Kept::Branch { succeeded: true }, Kept::Response("response".into())];
         for (index, kept) in (1..end).zip(kinds.iter().cycle()) {

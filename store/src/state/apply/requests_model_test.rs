@@ -4,7 +4,7 @@
 
 use super::{Attempt, Kept, RequestId, Requests, Skipped};
 use crate::base::model_check::{Machine, assert_finds, assert_holds};
-use crate::base::planted::NamedBug;
+use crate::base::planted::Bug;
 use crate::storage::engine::Batch;
 
 const ONCE: &str = "a request is applied at most once, and not after a later one of its slot";
@@ -108,5 +108,5 @@ fn a_request_is_applied_at_most_once() {
 
 #[test]
 fn the_planted_bug_is_found() {
-    assert_finds(Clients::default(), NamedBug::RequestIdForgotten, ONCE);
+    assert_finds(Clients::default(), Bug::RequestIdForgotten, ONCE);
 }

@@ -6,8 +6,8 @@
 
 use bytes::{Buf as _, Bytes};
 
-use super::decode_header;
 use crate::base::time::Time;
+use crate::state::command::decode_header;
 
 /// The kind and the length of the record.
 const HEAD: [u8; 5] = [16, 0, 0, 0, 24];

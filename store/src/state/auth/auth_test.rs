@@ -13,7 +13,8 @@ use super::ranges::Ranges;
 use super::*;
 use crate::base::metrics::Metrics;
 use crate::base::net::{Connection, Remote};
-use crate::state::apply::{self, Applier, BatchId, Command, Proposal, Tables, encode_header};
+use crate::state::apply::{self, Applier, Proposal, Tables};
+use crate::state::command::{BatchId, Command, encode_header};
 use crate::state::lease::Lessor;
 use crate::state::mvcc::{self, Mvcc};
 use crate::state::watch::{self, Hub};
@@ -223,9 +224,9 @@ async fn a_snapshot_install_reloads_auth() {
     assert!(!token_outlives_install().await);
     #[cfg(feature = "planted")]
     {
-        crate::base::planted::any_on_this_thread(Some(crate::base::planted::NamedBug::AuthNotReloaded.into()));
+        crate::base::planted::on_this_thread(Some(crate::base::planted::Bug::AuthNotReloaded));
         let outlives = token_outlives_install().await;
-        crate::base::planted::any_on_this_thread(None);
+        crate::base::planted::on_this_thread(None);
         assert!(outlives, "the planted bug shows");
     }
 }

@@ -108,7 +108,7 @@ impl Change {
             let request_id = change.header.as_ref().map_or(0, |header| header.request_id);
             let digest = Sha256::new().chain_update(request_id.to_be_bytes()).chain_update(name).finalize();
             let salt = std::array::from_fn(|at| digest[at]);
-            *hashed = STANDARD.encode(passwords::hash(&password, passwords::COST_DEFAULT, salt));
+            *hashed = STANDARD.encode(passwords::hash(&password, crate::base::config::auth::COST_DEFAULT, salt));
         }
         Ok(Some(change))
     }

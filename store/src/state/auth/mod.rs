@@ -39,7 +39,8 @@ pub(crate) use credentials::Credentials;
 pub(crate) use error::Error;
 pub(crate) use etcd_log::{EtcdLog, Undecidable};
 pub(crate) use offline::with_root_password;
-pub use settings::Settings;
+
+use crate::base::config::auth::Settings;
 pub(crate) use state::State;
 pub(crate) use tokens::Secret;
 
@@ -80,7 +81,7 @@ pub(crate) enum Grant {
 pub(crate) fn fuzz_token(data: &[u8]) {
     use sha2::Digest as _;
     let token_digest = sha2::Sha256::digest("abcdefghijklmnop").to_vec().into();
-    let mut tokens = Tokens::new(settings::TTL_DEFAULT);
+    let mut tokens = Tokens::new(crate::base::config::auth::TTL_DEFAULT);
     tokens.insert(&Login { token_digest, ..Login::default() }, 6);
     let index = std::str::from_utf8(data).ok().and_then(|text| text.strip_prefix("abcdefghijklmnop."));
     assert_eq!(tokens.user(data).is_some(), index.is_some_and(|index| index.parse() == Ok(7_u64)));

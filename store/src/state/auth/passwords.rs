@@ -9,7 +9,6 @@ use tokio::sync::Semaphore;
 use super::Error;
 use crate::base::simulated;
 
-pub(super) const COST_DEFAULT: u32 = 10;
 pub(super) const COSTS: RangeInclusive<u32> = 4..=31;
 
 /// bcrypt ignores further bytes, so a longer new password is rejected.

@@ -1,37 +1,15 @@
-//! Settings of tokens and password hashes, and the syntax of `--auth-token`.
+//! What the settings of tokens and password hashes mean, and the syntax of `--auth-token`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::jwt::Keys;
-use super::passwords::{COST_DEFAULT, COSTS};
-
-pub(super) const TTL_DEFAULT: Duration = Duration::from_secs(300);
+use super::passwords::COSTS;
+use crate::base::config::auth::{COST_DEFAULT, Settings, TTL_DEFAULT};
 
 /// A hundred years: keeps deadlines from overflowing.
 const TTL_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
-
-/// Settings of tokens and password hashes.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Settings {
-    /// `--auth-token`: `simple` (the default), `jwt,sign-method=…,priv-key=…,pub-key=…,ttl=…`, or empty for no tokens.
-    pub token: String,
-    /// `--auth-token-ttl`: how long a simple token is valid after its last use. Zero means the default, 300 s.
-    pub token_ttl: Duration,
-    /// `--bcrypt-cost`. A value outside 4 to 31 means the default, 10.
-    pub bcrypt_cost: u32,
-    /// Whether the common name of a client certificate is the user of a request without a token (`--client-cert-auth`).
-    pub common_name_is_user: bool,
-}
-
-impl Default for Settings {
-    fn default() -> Settings {
-        let token = "simple".to_owned();
-        Settings { token, token_ttl: TTL_DEFAULT, bcrypt_cost: COST_DEFAULT, common_name_is_user: false }
-    }
-}
 
 /// The kind of tokens that a member issues and accepts.
 pub(super) enum Provider {

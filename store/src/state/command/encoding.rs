@@ -97,7 +97,7 @@ impl Command {
 
     /// Bytes of its body, without kind and length.
     #[must_use]
-    pub fn body_len(&self) -> usize {
+    pub(crate) fn body_len(&self) -> usize {
         match self {
             Command::Put(m) => m.encoded_len(),
             Command::DeleteRange(m) => m.encoded_len(),
@@ -188,7 +188,7 @@ pub fn encode_header(id: BatchId, count: u32, out: &mut BytesMut) {
 ///
 /// # Errors
 /// Where the bytes are no entry that this binary knows.
-pub fn decode_header(entry: &mut Bytes) -> Result<(BatchId, u32), Error> {
+pub(crate) fn decode_header(entry: &mut Bytes) -> Result<(BatchId, u32), Error> {
     if entry.remaining() < HEADER_BYTES {
         return Err(Error::Truncated);
     }

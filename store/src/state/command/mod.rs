@@ -1,10 +1,12 @@
-//! The commands of the log and their results, which every layer of the state shares. `apply` has their public names.
+//! The commands of the log and their results, which every layer of the state shares.
 
 mod encoding;
 mod outcome;
 pub(crate) mod txn;
 mod unserved;
 
-pub use encoding::{BatchId, Command, Error, HEADER_BYTES, VERSION, decode_header, encode_header};
-pub use outcome::{Applied, Outcome, Refusal};
-pub use unserved::Unserved;
+pub(crate) use encoding::decode_header;
+pub use encoding::{BatchId, Command, Error, HEADER_BYTES, VERSION, encode_header};
+pub use outcome::Outcome;
+pub(crate) use outcome::Refusal;
+pub(crate) use unserved::Unserved;

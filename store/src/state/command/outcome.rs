@@ -55,14 +55,3 @@ pub enum Refusal {
     #[error("corrupt cluster")]
     Corrupt,
 }
-
-/// A command applied.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Applied {
-    /// The store's revision after it: of the change, or the current one where nothing changed.
-    pub revision: i64,
-    /// The log entry's index, as openraft counts.
-    pub index: u64,
-    /// The answer.
-    pub outcome: Result<Outcome, Refusal>,
-}

@@ -6,7 +6,8 @@ use proptest::test_runner::{Config, RngSeed};
 
 use super::*;
 use crate::rpc::testing;
-use crate::state::apply::{Command, Proposal};
+use crate::state::apply::Proposal;
+use crate::state::command::Command;
 use crate::state::member::version;
 
 fn op(request: Request) -> pb::RequestOp {

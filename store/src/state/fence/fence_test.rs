@@ -7,8 +7,9 @@ use fairlead_proto::served::etcdserverpb as pb;
 
 use super::Fence;
 use crate::offline::migration::{self, Digest};
-use crate::state::apply::{Answer, Applier, BatchId, Command, Proposal, encode_header, offline_applier};
+use crate::state::apply::{Answer, Applier, Proposal, offline_applier};
 use crate::state::auth::{self, Operation};
+use crate::state::command::{BatchId, Command, encode_header};
 use crate::state::member;
 use crate::storage::engine::Engine;
 use crate::storage::engine::mem::MemEngine;

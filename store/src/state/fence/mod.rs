@@ -9,7 +9,6 @@
 
 #[cfg(test)]
 mod fence_test;
-pub(crate) mod settings;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -17,10 +16,9 @@ use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use crate::base::config::etcd_settings::EtcdSettings;
 use crate::state::jump::Jump;
 use crate::storage::engine::{self, Family, Snapshot};
-
-pub use settings::{EtcdSettings, RELEASES_PARAMETER, SettingsSource};
 
 /// On a client port, for root: GET returns the [`Report`], PUT sets the fence first, and DELETE cancels it first.
 pub const PATH: &str = "/fairlead/fence";

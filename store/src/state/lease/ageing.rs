@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::Lessor;
-use crate::base::planted::{self, Bug, NamedBug};
+use crate::base::planted::{self, Bug};
 
 /// Whether leases can be renewed, as one member sees it.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +31,7 @@ pub(crate) struct Periods {
 impl Periods {
     /// Takes in a sample.
     pub(crate) fn sample(&mut self, lessor: &mut Lessor, service: Service, now: Instant) {
-        if planted::is(NamedBug::LeasesAgeUnserved) || planted::is(Bug::ExpiryUnconfirmed) {
+        if planted::is(Bug::LeasesAgeUnserved) || planted::is(Bug::ExpiryUnconfirmed) {
             return;
         }
         let leader = match service {

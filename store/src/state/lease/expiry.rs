@@ -18,7 +18,8 @@ use super::checkpoint;
 use super::config::Config;
 use super::lessor::Lessor;
 use crate::base::planted::{self, Bug};
-use crate::state::command::{Applied, Command, Unserved};
+use crate::state::command::{Command, Unserved};
+use crate::state::command::{Outcome, Refusal};
 
 /// What leases need of the replicated log.
 #[tonic::async_trait]
@@ -33,7 +34,7 @@ pub trait Leadership: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`Unserved`]: it may still be applied.
-    async fn propose(&self, command: Command) -> Result<Applied, Unserved>;
+    async fn propose(&self, command: Command) -> Result<Result<Outcome, Refusal>, Unserved>;
 
     /// Replicates checkpoints, and returns when this member has applied them or will not in this term. They must not be
     /// forwarded: another leader may have renewed their leases.
@@ -146,7 +147,7 @@ impl Expiry {
         let (expired_total, retry_after) = (self.expired_total.clone(), self.config.retry_after);
         async move {
             match leadership.propose(Command::LeaseExpire { id, term }).await {
-                Ok(applied) => expired_total.inc_by(u64::from(applied.outcome.is_ok())),
+                Ok(outcome) => expired_total.inc_by(u64::from(outcome.is_ok())),
                 Err(error) => {
                     tracing::warn!(target: "lease", lease = %format_args!("{id:016x}"), %error, "failed to revoke expired leases");
                 }

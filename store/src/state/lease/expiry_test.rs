@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{Config, Expiry, Leadership, Lessor};
-use crate::raft::Unserved;
-use crate::state::apply::{Applied, Command, Outcome, Refusal};
+use crate::state::command::Unserved;
+use crate::state::command::{Command, Outcome, Refusal};
 
 /// A log of one member, that applies at once after a round trip.
 struct Log {
@@ -39,7 +39,7 @@ impl Leadership for Log {
         self.provable.load(Ordering::SeqCst) && *self.leads.borrow() == Some(term)
     }
 
-    async fn propose(&self, command: Command) -> Result<Applied, Unserved> {
+    async fn propose(&self, command: Command) -> Result<Result<Outcome, Refusal>, Unserved> {
         let now = self.inflight.fetch_add(1, Ordering::SeqCst) + 1;
         self.inflight_most.fetch_max(now, Ordering::SeqCst);
         sleep(ROUND_TRIP).await;
@@ -62,7 +62,7 @@ impl Leadership for Log {
         };
         self.applied.lock().unwrap().push((Instant::now(), command));
         self.changed.notify_one();
-        Ok(Applied { revision: 1, index: 1, outcome })
+        Ok(outcome)
     }
 }
 

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use crate::base::planted::{self, NamedBug};
+use crate::base::planted::{self, Bug};
 
 /// The shortest time between two notes or checkpoints of a lease.
 pub(super) const STEP_MIN: Duration = Duration::from_secs(1);
@@ -59,7 +59,7 @@ impl Idle {
     /// The note to propose at `age` after the restart. `None`: the lease is overdue.
     pub(super) fn note(&mut self, age: Duration, ttl: i64) -> Option<i64> {
         let idle = self.at_restart.saturating_add_unsigned(age.as_secs());
-        let is_on_time = idle < ttl && !planted::is(NamedBug::RestartCheckpointsLeases);
+        let is_on_time = idle < ttl && !planted::is(Bug::RestartCheckpointsLeases);
         self.is_proposed |= is_on_time;
         is_on_time.then_some(-idle)
     }

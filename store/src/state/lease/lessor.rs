@@ -12,7 +12,6 @@
 //! [`Lessor::sooner`]. Source: etcd `server/lease/lessor.go`.
 
 use std::collections::{BTreeSet, HashMap};
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ use tokio::time::Instant;
 use super::clock::Clock;
 use super::idle::{self, Idle};
 use super::record::Record;
-use crate::base::planted::{self, NamedBug};
+use crate::base::planted::{self, Bug};
 
 /// Leases with more than this left are checkpointed this often. Source: etcd `server/lease/lessor.go`.
 pub(super) const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
@@ -67,8 +66,7 @@ pub struct Lessor {
     restarted: Option<(Instant, Duration)>,
     /// For how long leases had aged without interruption before that.
     previous_period: Option<Duration>,
-    /// It guards no data, so a lessor stays unwind safe.
-    checkpointing: AssertUnwindSafe<Arc<RwLock<()>>>,
+    checkpointing: Arc<RwLock<()>>,
 }
 
 /// A lease renewed.
@@ -88,7 +86,7 @@ impl Lessor {
         Lessor::default()
     }
 
-    /// Notified when there may be something to do sooner than [`Lessor::next_due`] said.
+    /// Notified when there may be something to do sooner than was expected.
     #[must_use]
     pub fn sooner(&self) -> Arc<Notify> {
         Arc::clone(&self.sooner)
@@ -176,14 +174,14 @@ impl Lessor {
 
     /// Every lease, by expiry where it is known, then by what is left, then by id.
     #[must_use]
-    pub fn ids_by_expiry(&self) -> Vec<i64> {
+    pub(crate) fn ids_by_expiry(&self) -> Vec<i64> {
         let mut all: Vec<_> = self.leases.iter().map(|(id, l)| (l.expiry.is_none(), l.expiry, l.left(), *id)).collect();
         all.sort_unstable();
         all.into_iter().map(|(.., id)| id).collect()
     }
 
     /// A checkpoint was applied: seconds left, 0 clears. The granted TTL, or `None`: no such lease.
-    pub fn checkpointed(&mut self, id: i64, remaining: i64) -> Option<i64> {
+    pub(crate) fn checkpointed(&mut self, id: i64, remaining: i64) -> Option<i64> {
         let lease = self.leases.get_mut(&id)?;
         lease.remaining = remaining.clamp(0, lease.granted);
         lease.idle.applied(remaining);
@@ -234,7 +232,7 @@ impl Lessor {
     }
 
     /// Leadership was lost: nothing expires here.
-    pub fn demote(&mut self) {
+    pub(crate) fn demote(&mut self) {
         self.leading = false;
         self.restarted = None;
         self.expiries.clear();
@@ -248,7 +246,7 @@ impl Lessor {
 
     /// Whether there is such a lease and its end was reached. It is not gone before that is applied: another leader lets it live.
     #[must_use]
-    pub fn is_ending(&self, id: i64, now: Instant) -> bool {
+    pub(crate) fn is_ending(&self, id: i64, now: Instant) -> bool {
         let past = |expiry| self.leading && self.is_ageing(now) && expiry <= self.clock.read(now);
         self.leases.get(&id).is_some_and(|lease| lease.ending || lease.expiry.is_some_and(past))
     }
@@ -262,7 +260,7 @@ impl Lessor {
         let lease = self.leases.get_mut(&id)?;
         let ttl = lease.granted;
         let has_checkpoint = lease.remaining != 0 || lease.checkpoint_proposed;
-        let clears_checkpoint = has_checkpoint && !planted::is(NamedBug::RenewalKeepsCheckpoint);
+        let clears_checkpoint = has_checkpoint && !planted::is(Bug::RenewalKeepsCheckpoint);
         if lease.idle.renewed() && !has_checkpoint {
             self.outdated_notes.insert(id);
             self.sooner.notify_one();
@@ -303,7 +301,7 @@ impl Lessor {
     }
 
     /// The end of a lease could not be proposed, or nobody knows: it is given again at `retry`.
-    pub fn not_ended(&mut self, id: i64, retry: Instant) {
+    pub(crate) fn not_ended(&mut self, id: i64, retry: Instant) {
         let retry = self.clock.read(retry);
         if let Some(lease) = self.leases.get_mut(&id).filter(|lease| lease.ending && lease.queued.is_none()) {
             lease.queued = Some(retry);
@@ -313,26 +311,27 @@ impl Lessor {
 
     /// When the next lease expires.
     #[must_use]
-    pub fn next_expiry(&self) -> Option<Instant> {
+    pub(crate) fn next_expiry(&self) -> Option<Instant> {
         self.expiries.first().map(|(expiry, _)| self.clock.real(*expiry))
     }
 
     /// When the next lease is to be checkpointed.
     #[must_use]
-    pub fn next_checkpoint(&self) -> Option<Instant> {
+    pub(crate) fn next_checkpoint(&self) -> Option<Instant> {
         let restarted = self.restarted.filter(|_| !self.outdated_notes.is_empty()).map(|(at, _)| at);
         restarted.or(self.checkpoints.first().map(|(due, _)| *due)).map(|due| self.clock.real(due))
     }
 
     /// When there is next something to do.
     #[must_use]
-    pub fn next_due(&self) -> Option<Instant> {
+    #[cfg(test)]
+    pub(crate) fn next_due(&self) -> Option<Instant> {
         self.next_expiry().into_iter().chain(self.next_checkpoint()).min()
     }
 
     /// Up to `max` leases to checkpoint now, with the seconds left of them. What a renewal from here on clears has to come
     /// after them in the log.
-    pub fn due_checkpoints(&mut self, now: Instant, max: usize) -> Vec<(i64, i64)> {
+    pub(crate) fn due_checkpoints(&mut self, now: Instant, max: usize) -> Vec<(i64, i64)> {
         let now = self.clock.read(now);
         let mut due: Vec<_> =
             std::iter::from_fn(|| self.outdated_notes.pop_first()).take(max).map(|id| (id, 0)).collect();

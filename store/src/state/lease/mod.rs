@@ -18,13 +18,14 @@ mod lessor_test;
 mod record;
 
 pub use config::Config;
-pub use expiry::{Expiry, Leadership};
+pub use expiry::Expiry;
+pub(crate) use expiry::Leadership;
 pub(crate) use gone::is_gone;
-pub use lessor::{Lessor, Renewed};
+pub use lessor::Lessor;
 pub use record::{Error, Record, key, load, record};
 
 /// The largest TTL, in seconds. Source: etcd `server/lease/lessor.go`.
-pub const TTL_MAX: i64 = 9_000_000_000;
+pub(crate) const TTL_MAX: i64 = 9_000_000_000;
 
 /// The shortest TTL, in seconds: one and a half election timeouts, rounded up, so that a lease outlives an election.
 /// Source: etcd `server/etcdserver/server.go`.

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::Lessor;
 use crate::base::model_check::{Machine, assert_finds, assert_holds};
-use crate::base::planted::{Bug, NamedBug};
+use crate::base::planted::Bug;
 use crate::state::lease::ageing::{Periods, Service};
 use crate::state::lease::{Record, expiry_counts};
 
@@ -295,8 +295,8 @@ fn a_lease_never_ends_early_is_renewed_without_the_disk_and_expires_if_abandoned
 
 #[test]
 fn each_planted_bug_is_found() {
-    assert_finds(World::new(), NamedBug::RestartCheckpointsLeases, NO_WAIT);
-    assert_finds(World::new(), NamedBug::RenewalKeepsCheckpoint, NOT_EARLY);
-    assert_finds(World::new(), NamedBug::LeasesAgeUnserved, NOT_EARLY);
+    assert_finds(World::new(), Bug::RestartCheckpointsLeases, NO_WAIT);
+    assert_finds(World::new(), Bug::RenewalKeepsCheckpoint, NOT_EARLY);
+    assert_finds(World::new(), Bug::LeasesAgeUnserved, NOT_EARLY);
     assert_finds(World::new(), Bug::ExpiryUnconfirmed, NOT_EARLY);
 }

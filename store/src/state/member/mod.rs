@@ -14,7 +14,6 @@ mod listing;
 mod membership_record;
 mod roster;
 pub(crate) mod rules;
-mod settings;
 mod table;
 pub(crate) mod version;
 
@@ -23,5 +22,4 @@ pub use id::{cluster_id, member_id};
 pub(crate) use listing::Listed;
 pub(crate) use membership_record::MembershipRecord;
 pub(crate) use roster::{Roster, Seat, Seats, Step};
-pub use settings::Settings;
 pub use table::{Error, Members, key, record};

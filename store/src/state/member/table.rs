@@ -79,7 +79,7 @@ impl Members {
     ///
     /// # Errors
     /// Where the family cannot be read; the table is then as it was.
-    pub fn reload(&self, snapshot: &dyn Snapshot) -> Result<(), Error> {
+    pub(crate) fn reload(&self, snapshot: &dyn Snapshot) -> Result<(), Error> {
         let mut loaded = BTreeMap::new();
         let mut malformed = None;
         snapshot.scan(Family::Members, &[], None, Direction::Ascending, &mut |key, value| match (

@@ -95,7 +95,7 @@ impl Group<'_> {
     /// Writes a put of a key that was `prior`.
     pub(crate) fn write_put(&mut self, key: &Bytes, value: &[u8], lease: i64, prior: Prior) {
         let at = self.next_revision();
-        let step = i64::from(!crate::base::planted::is(crate::base::planted::NamedBug::VersionNotCounted));
+        let step = i64::from(!crate::base::planted::is(crate::base::planted::Bug::VersionNotCounted));
         let (last, created, version) = match &prior {
             Prior::Live(head, _) => (Some((head.revision, head.earlier)), head.create_revision, head.version + step),
             Prior::Dead(grave) => (self.readable(*grave).map(|grave| (grave.revision, grave.earlier)), at.main, 1),

@@ -20,7 +20,7 @@ use super::key_range::KeyRange;
 use super::layout::APART_BYTES_MIN;
 use super::model::{self, LEASES, Model, in_range};
 use super::{Config, Error, Mvcc, View, Writer};
-use crate::state::apply::Refusal;
+use crate::state::command::Refusal;
 use crate::state::watch::Kind;
 use crate::storage::engine::mem::MemEngine;
 use crate::storage::engine::rocks::{self, RocksEngine};

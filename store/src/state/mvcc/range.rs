@@ -18,7 +18,9 @@ use super::live::{Live, Parts, RECORDS_TOGETHER_MAX};
 use super::postponed::{Postponed, Split};
 use super::record::KeyValue;
 use super::revision::Revision;
-use super::rows::{Kept, Rows};
+use super::rows::Kept;
+#[cfg(test)]
+use super::rows::Rows;
 use crate::storage::engine::{Direction, Family};
 
 /// A range's answer, without its header.
@@ -34,7 +36,7 @@ pub struct Ranged {
 
 /// A large range's answer, without its header: as [`Ranged`], with the records in the wire form of their field.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Spliced {
+pub(crate) struct Spliced {
     /// The field `kvs` of a `RangeResponse`, cut between records.
     pub pieces: Vec<Bytes>,
     /// As [`Ranged::more`].
@@ -73,6 +75,7 @@ pub(crate) fn range(live: &dyn Live, r: &pb::RangeRequest, at: i64) -> Result<Ra
 }
 
 /// Answers `r` at revision `at`, with records that are copied only once.
+#[cfg(test)]
 pub(crate) fn spliced(live: &dyn Live, r: &pb::RangeRequest, at: i64) -> Result<Spliced, Error> {
     let mut rows = Rows::default();
     let (more, count) = collect(live, r, at, &mut rows)?;

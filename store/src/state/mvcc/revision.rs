@@ -123,7 +123,7 @@ impl State {
 ///
 /// # Errors
 /// Where the state cannot be read.
-pub fn revision_of(snapshot: &dyn Snapshot) -> Result<i64, engine::Error> {
+pub(crate) fn revision_of(snapshot: &dyn Snapshot) -> Result<i64, engine::Error> {
     let record = snapshot.get(Family::Meta, schema::META_MVCC)?;
     let malformed = || engine::Error::Io { operation: "read", reason: "the revision's record is malformed".to_owned() };
     let state = record.map(|record| State::decode(record).ok_or_else(malformed)).transpose()?;

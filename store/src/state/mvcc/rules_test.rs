@@ -11,7 +11,7 @@ use fairlead_proto::served::etcdserverpb::response_op::Response;
 use prost::Message;
 
 use super::{Config, Error, Group, Mvcc, Writer, compact};
-use crate::state::apply::Refusal;
+use crate::state::command::Refusal;
 use crate::storage::engine::Engine;
 use crate::storage::engine::mem::MemEngine;
 use crate::storage::engine::rocks::{self, RocksEngine};

@@ -237,7 +237,7 @@ impl Mvcc {
     ///
     /// # Errors
     /// What ends the process.
-    pub fn replace_engine(&self, writer: &mut Writer, engine: Arc<dyn Engine>) -> Result<(), Error> {
+    pub(crate) fn replace_engine(&self, writer: &mut Writer, engine: Arc<dyn Engine>) -> Result<(), Error> {
         let state = load_state(&*engine)?;
         let removed = Progress::load(|key| engine.get(Family::Meta, key))?.removed;
         writer.layout = Layout::open(&*engine, state.revision)?;

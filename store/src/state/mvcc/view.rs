@@ -118,12 +118,13 @@ impl<'a> View<'a> {
     ///
     /// # Errors
     /// As [`range`](View::range).
-    pub fn range_spliced(&self, r: &pb::RangeRequest) -> Result<Spliced, Error> {
+    #[cfg(test)]
+    pub(crate) fn range_spliced(&self, r: &pb::RangeRequest) -> Result<Spliced, Error> {
         self.sound()?;
         range::spliced(self, r, range::revision_of(self, r.revision)?)
     }
 
-    /// As [`range_spliced`](View::range_spliced), but returns before it has read most of the large values.
+    /// A range with its records as they are stored. It returns before it has read most of the large values.
     pub(crate) fn begin_range(&self, r: &pb::RangeRequest) -> Result<(Spliced, Postponed), Error> {
         self.sound()?;
         range::begin_spliced(self, r, range::revision_of(self, r.revision)?)

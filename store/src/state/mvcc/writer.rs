@@ -41,7 +41,7 @@ use crate::state::watch::{Event, RevisionEvents};
 use crate::storage::engine::{self, Batch, Engine, Family, Op, Snapshot, schema};
 
 /// A command's answer, or why it changed nothing; the outer error ends the process.
-pub type Answer<T> = Result<Result<T, Refusal>, Error>;
+pub(crate) type Answer<T> = Result<Result<T, Refusal>, Error>;
 
 /// The single writer's half of the store, owned by apply.
 pub struct Writer {

@@ -3,7 +3,6 @@
 //! Memory is bounded by zstd's window on both sides. `zstd -d` yields the plain file.
 
 use std::io::{self, BufReader, Chain, Cursor, Read, Write};
-use std::panic::{RefUnwindSafe, UnwindSafe};
 
 use super::MAGIC;
 
@@ -36,14 +35,6 @@ pub(super) enum Input<R> {
     Plain(Rejoined<R>),
     Zstd(zstd::Decoder<'static, BufReader<Rejoined<R>>>),
 }
-
-// The decoder owns its context. The released `Reader` has these traits, and holds it.
-impl<R: UnwindSafe> UnwindSafe for Input<R> {}
-impl<R: RefUnwindSafe> RefUnwindSafe for Input<R> {}
-const _: () = {
-    const fn has_auto_traits<T: Send + Sync + Unpin + UnwindSafe + RefUnwindSafe>() {}
-    has_auto_traits::<Input<std::fs::File>>();
-};
 
 impl<R: Read> Input<R> {
     pub(super) fn detect(mut input: R) -> io::Result<Input<R>> {

@@ -65,7 +65,7 @@ impl Summary {
 
     /// Records of one family; 0 where the file has none.
     #[must_use]
-    pub fn records_of(&self, family: Family) -> u64 {
+    pub(crate) fn records_of(&self, family: Family) -> u64 {
         self.families.iter().find(|count| count.family == family).map_or(0, |count| count.records)
     }
 }

@@ -8,7 +8,7 @@ use crate::state::mvcc;
 use crate::storage::engine::schema::{FORMAT_4, META_FORMAT, is_known_format};
 use crate::storage::engine::{Batch, Direction, Engine, Family};
 
-/// Like [`load`](super::load()), for the parts in `scope`.
+/// Loads the parts in `scope` of the snapshot at `path` into `engine`, and returns once they are durable.
 pub(crate) fn load_scope(path: &Path, engine: &dyn Engine, scope: Scope) -> Result<Summary, Error> {
     let reader = Reader::open(path)?.checking_digest(scope.digest);
     refuse_keys(engine)?;

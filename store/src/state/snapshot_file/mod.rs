@@ -12,7 +12,7 @@
 //! Promises: no byte is trusted before its checksum has been seen; memory is bounded by one block, whatever the size of the
 //! state; garbage gives an error that names file and offset, never a panic; families this binary does not know are refused.
 //! Does not: know what records mean (`contents` has `mvcc` check them), or choose when to write one. All calls block.
-//! [`read_header`], [`verify`] and [`load()`] also take what `Maintenance.Snapshot` streams, which is in etcd's form.
+//! The functions of `offline::backup::either_form` also take what `Maintenance.Snapshot` streams, which is in etcd's form.
 //! Every reader also takes the file inside zstd; its offsets and sizes then count uncompressed bytes.
 //! The size modulo 512 is 32, which `etcdctl snapshot save` demands (etcd: `client/v3/snapshot/v3_snapshot.go`).
 
@@ -39,11 +39,8 @@ pub use error::Error;
 pub(crate) use fuzz::fuzz;
 pub use header::{AppliedId, FamilyCount, Header, Summary};
 pub(crate) use load::load_scope;
-pub use read::{Block, Reader};
+pub(crate) use read::{Block, Reader};
 pub use write::write;
-
-// Released paths.
-pub use crate::offline::backup::either_form::{load, read_header, verify};
 
 #[cfg(test)]
 mod snapshot_file_test;
@@ -52,11 +49,11 @@ mod snapshot_file_test;
 pub const VERSION: u32 = 1;
 
 /// A block of records is closed once it has this many bytes.
-pub const BLOCK_BYTES_TARGET: usize = 256 * 1024;
+pub(crate) const BLOCK_BYTES_TARGET: usize = 256 * 1024;
 
 /// The largest frame body, so the largest record, that a file may hold: far above any `request_bytes_max` in use, and what
 /// bounds a reader's memory.
-pub const FRAME_BYTES_MAX: usize = 1 << 30;
+pub(crate) const FRAME_BYTES_MAX: usize = 1 << 30;
 
 const MAGIC: [u8; 16] = *b"fairlead-snap\r\n\x1a";
 const DIGEST_BYTES: usize = 32;

@@ -16,7 +16,7 @@ use crate::storage::engine::Family;
 
 /// Some records of one family; slices of one buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Block {
+pub(crate) struct Block {
     /// Whose they are.
     pub family: Family,
     /// (key, value), keys ascending.
@@ -24,7 +24,7 @@ pub struct Block {
 }
 
 /// A snapshot being read.
-pub struct Reader<R> {
+pub(crate) struct Reader<R> {
     frames: FrameReader<R>,
     header: Header,
     /// Of the families so far; the last is being read.
@@ -39,7 +39,7 @@ impl Reader<File> {
     ///
     /// # Errors
     /// As [`read_header`](super::read_header).
-    pub fn open(path: &Path) -> Result<Reader<File>, Error> {
+    pub(crate) fn open(path: &Path) -> Result<Reader<File>, Error> {
         let name = path.display().to_string();
         match File::open(path) {
             Ok(file) => Reader::new(name, file),
@@ -53,7 +53,7 @@ impl<R: Read> Reader<R> {
     ///
     /// # Errors
     /// As [`read_header`].
-    pub fn new(file: String, input: R) -> Result<Reader<R>, Error> {
+    pub(crate) fn new(file: String, input: R) -> Result<Reader<R>, Error> {
         let mut frames = FrameReader::new(file, input)?;
         let first = frames.next()?;
         let header = match first.kind {
@@ -73,7 +73,7 @@ impl<R: Read> Reader<R> {
 
     /// What the snapshot is of.
     #[must_use]
-    pub fn header(&self) -> &Header {
+    pub(crate) fn header(&self) -> &Header {
         &self.header
     }
 
@@ -81,7 +81,7 @@ impl<R: Read> Reader<R> {
     ///
     /// # Errors
     /// [`Error::Damaged`] or [`Error::UnknownFamily`] at the first thing that is wrong; [`Error::File`]; what `take` returns.
-    pub fn drain(mut self, mut take: impl FnMut(Block) -> Result<(), Error>) -> Result<Summary, Error> {
+    pub(crate) fn drain(mut self, mut take: impl FnMut(Block) -> Result<(), Error>) -> Result<Summary, Error> {
         loop {
             let frame = self.frames.next()?;
             match frame.kind {

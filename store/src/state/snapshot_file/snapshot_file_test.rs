@@ -10,6 +10,7 @@ use proptest::prelude::*;
 use super::frame::{FrameWriter, Kind};
 use super::header::Footer;
 use super::*;
+use crate::offline::backup::either_form::{load, read_header, verify};
 use crate::storage::engine::mem::MemEngine;
 use crate::storage::engine::rocks::{self, RocksEngine};
 use crate::storage::engine::schema::{FORMAT, META_FORMAT};

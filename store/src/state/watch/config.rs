@@ -30,7 +30,7 @@ pub struct Config {
 }
 
 /// The shortest progress interval.
-pub const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
+pub(crate) const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 impl Default for Config {
     fn default() -> Self {

@@ -82,7 +82,7 @@ impl Hub {
     }
 
     /// The engine now holds everything up to `revision`, from a snapshot: every watcher catches up from its own next one.
-    pub fn rebase(&self, revision: i64) {
+    pub(crate) fn rebase(&self, revision: i64) {
         self.with_groups(|groups| {
             groups.end_skipped(&*self.shared.source);
             groups.rebase(revision);
@@ -106,7 +106,7 @@ impl Hub {
     /// The time between a stream's progress ticks: the configured one and up to a tenth more, drawn anew at each call, so
     /// that streams opened together do not tick together.
     #[must_use]
-    pub fn progress_interval(&self) -> Duration {
+    pub(crate) fn progress_interval(&self) -> Duration {
         let base = self.shared.config.progress_notify_interval.max(PROGRESS_INTERVAL_MIN);
         let mut rng = self.shared.rng.lock().expect("no holder panics");
         base + base.mul_f64(rng.random_range(0.0..0.1))

@@ -469,7 +469,7 @@ async fn the_value_before_is_read_once_for_all_watchers() {
 fn progress_intervals_have_a_floor_and_differ_by_up_to_a_tenth() {
     let source = Arc::new(Fake::default());
     let quick = new_hub(&source, Config { progress_notify_interval: Duration::ZERO, ..Config::default() });
-    assert!(quick.progress_interval() >= PROGRESS_INTERVAL_MIN);
+    assert!(quick.progress_interval() >= crate::state::watch::config::PROGRESS_INTERVAL_MIN);
     let hub = new_hub(&source, Config::default());
     let drawn: Vec<_> = (0..20).map(|_| hub.progress_interval()).collect();
     assert!(drawn.iter().all(|d| (Duration::from_secs(600)..Duration::from_secs(660)).contains(d)));

@@ -18,7 +18,7 @@ pub enum End {
 impl End {
     /// Whether `key` lies before it.
     #[must_use]
-    pub fn is_after(&self, key: &[u8]) -> bool {
+    pub(crate) fn is_after(&self, key: &[u8]) -> bool {
         match self {
             End::At(end) => key < &end[..],
             End::Open => true,

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::base::planted::{self, NamedBug};
+use crate::base::planted::{self, Bug};
 
 /// Jobs that may wait. A discarded job only delays freeing space: each compaction covers the ranges of the earlier ones.
 const DEFERRED_JOBS_MAX: usize = 32;
@@ -51,7 +51,7 @@ impl<J> Holds<J> {
     /// Defers `job` until the holds that exist now are released. Without any, returns it for the caller to run.
     pub(super) fn defer(&self, job: J) -> Option<J> {
         let mut state = self.lock();
-        if state.open.is_empty() || planted::is(NamedBug::BackupWithoutHold) {
+        if state.open.is_empty() || planted::is(Bug::BackupWithoutHold) {
             return Some(job);
         }
         if state.deferred.len() == DEFERRED_JOBS_MAX {

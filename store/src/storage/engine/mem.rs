@@ -30,10 +30,6 @@ pub struct MemEngine {
     pub(crate) flushes_without_space: Mutex<u32>,
 }
 
-// Part of the released API. Only the boxed callback in `holds` lacks these, and all that it changes is behind mutexes.
-impl std::panic::UnwindSafe for MemEngine {}
-impl std::panic::RefUnwindSafe for MemEngine {}
-
 struct State {
     now: Families,
     flushed: Families,

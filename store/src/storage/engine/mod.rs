@@ -8,7 +8,7 @@
 pub(crate) mod damaged;
 mod holds;
 pub mod mem;
-pub(crate) mod open;
+pub mod open;
 pub mod rocks;
 pub mod schema;
 

@@ -1,7 +1,7 @@
 //! How a member or a command opens an engine.
 
 use std::path::Path;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use super::rocks::{self, RocksEngine};
 use super::{Engine, Error};
@@ -9,12 +9,8 @@ use super::{Engine, Error};
 /// Opens an engine in a folder. Seam: a simulation opens one in memory.
 pub type OpenEngine = Arc<dyn Fn(&Path) -> Result<Arc<dyn Engine>, Error> + Send + Sync>;
 
-/// A shared value, so that a start recognises it and checks its files in read-only mode.
-static ROCKS_ENGINE: LazyLock<OpenEngine> =
-    LazyLock::new(|| Arc::new(|folder| Ok(Arc::new(RocksEngine::open(folder, &rocks::Config::default())?))));
-
 /// RocksDB in a folder, with this store's settings.
 #[must_use]
 pub fn rocks_engine() -> OpenEngine {
-    Arc::clone(&ROCKS_ENGINE)
+    Arc::new(|folder| Ok(Arc::new(RocksEngine::open(folder, &rocks::Config::default())?)))
 }

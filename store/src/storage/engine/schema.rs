@@ -46,7 +46,7 @@ pub(crate) const META_DEFERRED: &[u8] = b"deferred";
 /// Meta: the state's format. An unknown one is rejected at start.
 pub const META_FORMAT: &[u8] = b"format";
 /// Meta: revision, compact revision and sizes, in one record of `mvcc::revision`.
-pub const META_MVCC: &[u8] = b"mvcc";
+pub(crate) const META_MVCC: &[u8] = b"mvcc";
 /// Meta: how far the removal of compacted rows has come, a record of `mvcc::compact`.
 pub const META_COMPACTION: &[u8] = b"compaction";
 /// Meta: the checksum of the history that the newest compaction removes, a record of `mvcc::compacted_hash`.
@@ -59,17 +59,15 @@ pub(crate) const META_JUMPS: &[u8] = b"jumps";
 pub(crate) const META_PARTIAL: &[u8] = b"partial";
 /// Meta: the applied log id, a record of `apply`.
 pub const META_APPLIED: &[u8] = b"applied";
-/// Meta: the raft membership, a record of `apply`.
-pub const META_MEMBERSHIP: &[u8] = b"membership";
 
 /// What each key of Latest and Graves begins with, so that the end of an open range is a key too.
-pub const KEY_PREFIX: u8 = b'k';
+pub(crate) const KEY_PREFIX: u8 = b'k';
 /// The end of all keys of Latest and Graves.
 pub const KEYS_END: &[u8] = &[KEY_PREFIX + 1];
 /// Length of an encoded revision, bytes.
-pub const REVISION_BYTES: usize = 12;
+pub(crate) const REVISION_BYTES: usize = 12;
 /// Length of a History value before its event, bytes.
-pub const HISTORY_HEADER_BYTES: usize = 1 + REVISION_BYTES + 8 + 8;
+pub(crate) const HISTORY_HEADER_BYTES: usize = 1 + REVISION_BYTES + 8 + 8;
 
 const FLAG_DELETE: u8 = 1;
 const FLAG_CREATED: u8 = 2;
@@ -145,7 +143,7 @@ pub fn revision(main: i64, sub: i64) -> [u8; REVISION_BYTES] {
 
 /// Reads what [`revision`] wrote.
 #[must_use]
-pub fn read_revision(bytes: &[u8]) -> Option<(i64, i64)> {
+pub(crate) fn read_revision(bytes: &[u8]) -> Option<(i64, i64)> {
     let bytes: &[u8; REVISION_BYTES] = bytes.try_into().ok()?;
     let main = u64::from_be_bytes(bytes[..8].try_into().ok()?).cast_signed();
     let sub = u32::from_be_bytes(bytes[8..].try_into().ok()?);
@@ -163,13 +161,14 @@ pub fn key(user_key: &[u8]) -> Bytes {
 
 /// The key of a row in Latest and Graves.
 #[must_use]
-pub fn user_key(row: &[u8]) -> &[u8] {
+pub(crate) fn user_key(row: &[u8]) -> &[u8] {
     row.get(1..).unwrap_or(&[])
 }
 
 /// A value of Latest: the `KeyValue` and its revision. From format 3 on, the `KeyValue` may lack a large value.
 #[must_use]
-pub fn read_latest(value: &[u8]) -> Option<(&[u8], (i64, i64))> {
+#[cfg(test)]
+pub(crate) fn read_latest(value: &[u8]) -> Option<(&[u8], (i64, i64))> {
     split_latest(value).map(|(kv, _, revision)| (kv, revision))
 }
 
@@ -245,7 +244,7 @@ impl HistoryHeader {
 
 /// The row that says that `user_key` is attached to `lease`.
 #[must_use]
-pub fn lease_key(lease: i64, user_key: &[u8]) -> Bytes {
+pub(crate) fn lease_key(lease: i64, user_key: &[u8]) -> Bytes {
     let mut out = BytesMut::with_capacity(8 + user_key.len());
     out.put_i64(lease);
     out.put_slice(user_key);
@@ -254,7 +253,7 @@ pub fn lease_key(lease: i64, user_key: &[u8]) -> Bytes {
 
 /// The rows of one lease in LeaseKeys: from, and to (`None` is the family's end).
 #[must_use]
-pub fn lease_key_range(lease: i64) -> ([u8; 8], Option<[u8; 8]>) {
+pub(crate) fn lease_key_range(lease: i64) -> ([u8; 8], Option<[u8; 8]>) {
     let bits = lease.cast_unsigned();
     (bits.to_be_bytes(), bits.checked_add(1).map(u64::to_be_bytes))
 }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-pub use buffer::Buffer;
+pub(crate) use buffer::Buffer;
 pub use mem::{Counts, MemDisk};
 pub use real::RealDisk;
 

@@ -51,7 +51,7 @@ use crate::base::planted::{self, Bug};
 
 pub use disk::{Disk, MemDisk, RealDisk};
 pub use error::Error;
-pub use inspect::{Inspection, SegmentReport, committed, inspect};
+pub use inspect::{committed, inspect};
 pub use metrics::Metrics;
 pub use open::OpenDisk;
 pub(crate) use segment::FORMAT_VERSION;
@@ -135,7 +135,7 @@ pub struct Config {
 impl Default for Config {
     fn default() -> Self {
         Self {
-            segment_bytes: 8 << 20,
+            segment_bytes: crate::base::config::LOG_SEGMENT_BYTES_DEFAULT,
             log_group_bytes_max: 16 << 20,
             log_cache_bytes_max: 8 << 20,
             log_pending_bytes_max: 64 << 20,
@@ -291,7 +291,7 @@ impl Log {
     /// Up to which entry the log would have to be purged to hold about `bytes_kept`; `None` while it holds no more than
     /// `bytes_max`, or where that would free no segment.
     #[must_use]
-    pub fn excess(&self, bytes_max: u64, bytes_kept: u64) -> Option<u64> {
+    pub(crate) fn excess(&self, bytes_max: u64, bytes_kept: u64) -> Option<u64> {
         let tail = self.inner.shared.lock();
         if tail.table.bytes() <= bytes_max {
             return None;
@@ -317,7 +317,7 @@ impl Log {
 
     /// The same as [`Log::read`], where all of it is in memory: never touches the disk. `None`: ask [`Log::read`], on a
     /// thread that may block.
-    pub fn read_cached(&self, from: u64, to_exclusive: u64, bytes_max: usize) -> Option<Vec<Entry>> {
+    pub(crate) fn read_cached(&self, from: u64, to_exclusive: u64, bytes_max: usize) -> Option<Vec<Entry>> {
         reader::read_cached(&self.inner.shared, from, to_exclusive, bytes_max)
     }
 

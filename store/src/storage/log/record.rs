@@ -25,9 +25,9 @@ use super::disk::Buffer;
 /// Size of a record without its payload.
 pub const HEADER_BYTES: usize = 48;
 /// Records begin at multiples of this.
-pub const ALIGNMENT_BYTES: usize = 8;
+pub(crate) const ALIGNMENT_BYTES: usize = 8;
 /// The largest payload that a record can hold.
-pub const PAYLOAD_BYTES_MAX: usize = 1 << 30;
+pub(crate) const PAYLOAD_BYTES_MAX: usize = 1 << 30;
 
 /// What a record says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -19,7 +19,7 @@ use std::ffi::OsString;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use fairlead_store::state::fence::{EtcdSettings, SettingsSource};
+use fairlead_store::base::config::etcd_settings::{EtcdSettings, SettingsSource};
 use fairlead_store::state::quota::Quota;
 
 use super::precedence::{FOUNDING, is_protective};

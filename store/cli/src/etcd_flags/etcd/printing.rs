@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use fairlead_store::offline::recovery::quoted;
+use fairlead_store::base::shell::quoted;
 
 use super::Release;
 use super::reading::is_sequence;

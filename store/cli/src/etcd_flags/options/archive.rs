@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use fairlead_destination::Destination;
-use fairlead_store::archive;
 use fairlead_store::base::config::Invalid;
+use fairlead_store::base::config::archive;
 
 use crate::etcd_flags::settings::Settings;
 
@@ -36,9 +36,10 @@ pub(super) fn read(flags: &Settings, backup_retention: usize) -> Result<archive:
     settings.is_plain =
         key_file.is_some_and(|path| std::fs::metadata(path).is_ok_and(|it| it.is_file() && it.len() == 0));
     let key_file = key_file.filter(|_| !settings.is_plain);
-    let keys = key_file.map(|path| archive::Keys::read(path.as_ref())).transpose().map_err(|error| {
-        Invalid::new("the key", error.to_string(), "a file from age-keygen").at(flags.place("archive-key-file"))
-    })?;
+    let keys =
+        key_file.map(|path| fairlead_store::archive::Keys::read(path.as_ref())).transpose().map_err(|error| {
+            Invalid::new("the key", error.to_string(), "a file from age-keygen").at(flags.place("archive-key-file"))
+        })?;
     settings.recipients = keys.unwrap_or_default().recipients().to_vec();
     settings.key_file = key_file.map(Into::into);
     Ok(settings)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fairlead_store::base::config::Invalid;
-use fairlead_store::state::auth;
+use fairlead_store::base::config::auth;
 
 use crate::etcd_flags::settings::Settings;
 

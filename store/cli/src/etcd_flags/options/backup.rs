@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fairlead_store::base::config::Invalid;
-use fairlead_store::offline::backup;
+use fairlead_store::base::config::backup;
 
 use crate::etcd_flags::settings::Settings;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fairlead_store::base::config::Invalid;
-use fairlead_store::state::member;
+use fairlead_store::base::config::cluster;
 
 use crate::etcd_flags::settings::Settings;
 use crate::etcd_flags::value;
@@ -11,8 +11,8 @@ use crate::etcd_flags::value;
 /// What `--compact-hash-check-time=0` means.
 const COMPACT_HASH_CHECK_DEFAULT: Duration = Duration::from_secs(60);
 
-pub(super) fn read(flags: &Settings) -> Result<member::Settings, Invalid> {
-    let mut settings = member::Settings::default();
+pub(super) fn read(flags: &Settings) -> Result<cluster::Settings, Invalid> {
+    let mut settings = cluster::Settings::default();
     settings.learners_max = flags.small("max-learners", value::integer)? as usize;
     settings.force_new_cluster = flags.flag("force-new-cluster")?;
     settings.election_tick_advance = flags.flag("initial-election-tick-advance")?;

@@ -2,7 +2,7 @@
 
 use ::http::uri::Authority;
 use fairlead_store::base::config::Invalid;
-use fairlead_store::server::http;
+use fairlead_store::base::config::http;
 
 use crate::etcd_flags::settings::Settings;
 

@@ -1,4 +1,4 @@
-//! Merged settings become the store's [`Options`], a module per feature.
+//! Merged settings become the sections of the store's [`Config`], a module per feature.
 
 mod archive;
 mod auth;
@@ -6,17 +6,15 @@ mod backup;
 mod cluster;
 mod http;
 
-use fairlead_store::Options;
-use fairlead_store::base::config::Invalid;
+use fairlead_store::base::config::{Config, Invalid};
 
 use super::settings::Settings;
 
-pub(super) fn read(flags: &Settings) -> Result<Options, Invalid> {
-    let mut options = Options::default();
-    options.auth = auth::read(flags)?;
-    options.backup = backup::read(flags)?;
-    options.archive = archive::read(flags, options.backup.retention)?;
-    options.cluster = cluster::read(flags)?;
-    options.http = http::read(flags)?;
-    Ok(options)
+pub(super) fn read(flags: &Settings, config: &mut Config) -> Result<(), Invalid> {
+    config.auth = auth::read(flags)?;
+    config.backup = backup::read(flags)?;
+    config.archive = archive::read(flags, config.backup.retention)?;
+    config.cluster = cluster::read(flags)?;
+    config.http = http::read(flags)?;
+    Ok(())
 }

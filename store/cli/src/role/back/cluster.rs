@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use fairlead_store::offline::recovery::directory_flags;
+use fairlead_store::base::shell::directory_flags;
 use fairlead_store::state::fence::{Prepared, Report};
 use http::Method;
 

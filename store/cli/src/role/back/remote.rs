@@ -3,7 +3,8 @@
 use anyhow::{Context as _, Result, anyhow, bail};
 use fairlead_etcd_client::pb;
 use fairlead_store::base::config::Url;
-use fairlead_store::state::fence::{PATH, RELEASES_PARAMETER, Report};
+use fairlead_store::base::config::etcd_settings::RELEASES_PARAMETER;
+use fairlead_store::state::fence::{PATH, Report};
 use futures::future::join_all;
 use http::{Method, StatusCode};
 

@@ -2,7 +2,7 @@
 //!
 //! All of it goes to standard error, like the question that follows it: standard output has the steps after the fence.
 
-use fairlead_store::state::fence::EtcdSettings;
+use fairlead_store::base::config::etcd_settings::EtcdSettings;
 
 use super::remote::Seen;
 use crate::role::member::survey::label;

@@ -1,6 +1,6 @@
 //! The remedy for each emergency, with its runbook. Every check that finds the same cause gives the same advice.
 
-use fairlead_store::offline::recovery::quoted;
+use fairlead_store::base::shell::quoted;
 
 use crate::program;
 use crate::role::member::survey::NO_DATA;

@@ -81,7 +81,7 @@ fn execute(args: &Args, out: &mut impl Write) -> Result<()> {
             Ok(())
         }
         Command::Version => {
-            let version = fairlead_store::rpc::SERVER_VERSION;
+            let version = fairlead_store::base::config::ETCD_VERSION;
             let api = version.rsplit_once('.').map_or(version, |(api, _)| api);
             Ok(writeln!(out, "etcdutl version: {version}\nAPI version: {api}")?)
         }

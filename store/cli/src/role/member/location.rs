@@ -4,7 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use fairlead_store::base::config::Config;
-use fairlead_store::offline::recovery::{Stopped, directory_flags};
+use fairlead_store::base::shell::directory_flags;
+use fairlead_store::offline::recovery::Stopped;
 use fairlead_store::offline::restore::Options;
 use fairlead_store::state::snapshot_file::Summary;
 

@@ -6,7 +6,8 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use fairlead_store::offline::recovery::{Salvage, Salvaged, Stopped, quoted, quoted_path};
+use fairlead_store::base::shell::{quoted, quoted_path};
+use fairlead_store::offline::recovery::{Salvage, Salvaged, Stopped};
 
 use super::location::Location;
 use crate::program;

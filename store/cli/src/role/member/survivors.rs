@@ -7,7 +7,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, ensure};
-use fairlead_store::offline::recovery::{Position, quoted};
+use fairlead_store::base::shell::quoted;
+use fairlead_store::offline::recovery::Position;
 use serde::{Deserialize, Serialize};
 
 use crate::program;

@@ -14,7 +14,7 @@ use fairlead_store::archive::timeline_of_backup;
 use fairlead_store::base::config::{ClusterState, Config, InitialCluster, Tls, Url};
 use fairlead_store::offline::recovery::{Salvage, Stopped};
 use fairlead_store::offline::restore::set_root_password;
-use fairlead_store::{Options, Seams, Store};
+use fairlead_store::{Seams, Store};
 use tokio::net::UnixStream;
 use tokio_util::sync::CancellationToken;
 
@@ -118,7 +118,7 @@ fn build(settings: &Settings, volume: &Volume, origin: Origin<'_>, timeout: Dura
         Origin::OwnData => restore(&config, &file, false, salvage(settings, volume, &file)?, &[])?,
     }
     if let Some(password) = settings.root_password.as_ref().filter(|_| sets_password) {
-        set_root_password(&data_dir, password, &settings.member.options.auth).context("cannot set root's password")?;
+        set_root_password(&data_dir, password, &settings.member.config.auth).context("cannot set root's password")?;
     }
     runtime.block_on(first_start(settings, config))?;
     // Dropping the runtime waits for the member's blocking tasks.
@@ -158,13 +158,21 @@ fn config(settings: &Settings, scratch: &Path, data_dir: &Path) -> Result<Config
         listen_metrics_urls: Vec::new(),
         client_tls: Tls::default(),
         peer_tls: Tls::default(),
+        // This start only founds the cluster: it writes no backup and no archive, and restricts no client.
+        archive: Default::default(),
+        backup: Default::default(),
+        cluster: Default::default(),
+        http: Default::default(),
+        etcd_settings: None,
+        grpc_keepalive_min_time: Duration::ZERO,
+        host_whitelist: Vec::new(),
         ..usual.clone()
     })
 }
 
 /// Those of the chart's archive, if it has one.
 fn archive_ends(settings: &Settings, own: Option<&str>) -> Ends {
-    settings.member.options.archive.destination.clone().map(|it| Ends::read(Ok(it), own)).unwrap_or_default()
+    settings.member.config.archive.destination.clone().map(|it| Ends::read(Ok(it), own)).unwrap_or_default()
 }
 
 /// Returns the highest revision that the volume and the archive show.
@@ -214,9 +222,8 @@ fn restore(config: &Config, source: &Path, keeps_revision: bool, known: i64, fla
 
 /// Runs the member until it has founded the cluster, and the pods are known to have the rights to join it.
 async fn first_start(settings: &Settings, config: Config) -> Result<()> {
-    let (socket, mut options) = (config.listen_client_urls[0].address().to_owned(), Options::default());
-    options.auth = settings.member.options.auth.clone();
-    let store = Store::build_with(config, options, Seams::real()).await?;
+    let socket = config.listen_client_urls[0].address().to_owned();
+    let store = Store::build(config, Seams::real()).await?;
     let (ready, stop) = (store.ready(), CancellationToken::new());
     let prepare = async {
         ready.await;

@@ -38,7 +38,7 @@ pub(super) struct Args {
 pub(super) async fn run(settings: &Settings, args: &Args) -> Result<()> {
     check_certificate(settings, args.members).context("cannot use the Secret of tls.existingSecret")?;
     args.files.as_deref().map_or(Ok(()), check_files)?;
-    settings.member.options.auth.check_token().map_err(anyhow::Error::msg).context("cannot use settings.auth-token")?;
+    settings.member.config.auth.check_token().map_err(anyhow::Error::msg).context("cannot use settings.auth-token")?;
     let (began, installed) = (Instant::now(), settings::installed_size()?);
     loop {
         match step(settings, args.members, installed).await {

@@ -70,7 +70,7 @@ impl Settings {
         };
         let config = &member.config;
         ensure!(
-            !member.options.cluster.force_new_cluster
+            !member.config.cluster.force_new_cluster
                 && matches!(member.discovery, Ok(None))
                 && config.wal_dir.is_none(),
             "a pod cannot use --force-new-cluster, discovery or --wal-dir"

@@ -5,7 +5,8 @@ use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
-use fairlead_store::archive::{Change, Keys, Time};
+use fairlead_store::archive::{Change, Keys};
+use fairlead_store::base::time::Time;
 use serde_json::json;
 
 use super::Form;

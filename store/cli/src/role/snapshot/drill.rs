@@ -95,7 +95,7 @@ fn wait_for(
     loop {
         let is_late = began.elapsed() >= limit;
         // A cluster that has just started has no backup yet.
-        if is_late || revision > 1 || !Archive::open(directory.clone(), None)?.ranges().is_empty() {
+        if is_late || revision > 1 || !Archive::open(directory.clone(), Default::default())?.ranges().is_empty() {
             let archive = open()?;
             let newest = archive.ranges().iter().map(|it| it.last.0).max().unwrap_or(0);
             if newest >= revision {
@@ -124,6 +124,6 @@ fn restore(
     let extracted = archive.extract(Point::Revision(revision), scratch, &mut File::create_new(&path)?)?;
     let mut options = Options::default();
     options.progress = Some(super::report_progress);
-    restore::restore_with(&path, &config, restore::engine(), options)?;
+    restore::restore(&path, &config, restore::engine(), options)?;
     Ok((extracted, began.elapsed().as_secs_f64(), archive::hash_restored(&config.data_dir, compact_revision)?))
 }

@@ -78,7 +78,7 @@ pub(super) fn run(flags: &List, form: Form, keys: &Keys, out: &mut impl Write) -
             return Listing { ranges: vec![range], ..Listing::default() }.print(form, out);
         }
     };
-    let mut listing = Listing::of(&Archive::open(directory.clone(), None)?, &directory);
+    let mut listing = Listing::of(&Archive::open(directory.clone(), Default::default())?, &directory);
     source::warn(&listing.problems);
     for object in directory.list("", "")? {
         if let Some(local) = directory.local_path().filter(|_| object.name.ends_with(".db")) {

@@ -11,8 +11,9 @@ use anyhow::{Context, Result, ensure};
 use fairlead_destination::Destination;
 use fairlead_store::archive::{self, Extracted, Keys, NamedPoint, Point};
 use fairlead_store::base::config::{Config, InitialCluster, Invalid, Url};
-use fairlead_store::offline::recovery::{Past, Stopped, directory_flags, quoted};
-use fairlead_store::offline::restore::{self, Error, Options, restore_with};
+use fairlead_store::base::shell::{directory_flags, quoted};
+use fairlead_store::offline::recovery::{Past, Stopped};
+use fairlead_store::offline::restore::{self, Error, Options};
 use fairlead_store::state::data_dir::initial_ids;
 use fairlead_store::state::data_dir::{Occupant, has_member, occupant};
 use fairlead_store::state::jump::SHORT_REVISIONS_END;
@@ -286,7 +287,7 @@ fn restore(
     let summary = if let Some(stopped) = stopped {
         replace(flags, file, config, options, stopped)?
     } else {
-        restore_with(file, config, restore::engine(), options)?
+        restore::restore(file, config, restore::engine(), options)?
     };
     if !has_served {
         File::create(unstarted)?;

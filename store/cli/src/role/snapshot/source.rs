@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use fairlead_destination::{Destination, is_url};
-use fairlead_store::archive::{
-    Archive, Extracted, Keys, LoneBackup, NamedPoint, Point, ReadOptions, SCRATCH_PREFIX, Time, unpack_backup,
-};
+use fairlead_store::archive::{Archive, Extracted, Keys, LoneBackup, NamedPoint, Point, ReadOptions, unpack_backup};
+use fairlead_store::base::time::Time;
+use fairlead_store::offline::restore::SCRATCH_PREFIX;
 use tempfile::TempDir;
 
 /// How long a command outlasts an outage of the S3 server, once that has responded.
@@ -182,7 +182,7 @@ pub(super) fn archive(directory: &Destination, timeline: Option<&str>, keys: &Ke
     let mut options = ReadOptions::default();
     (options.keys, options.timeline) = (keys.clone(), timeline.map(str::to_owned));
     options.progress = Some(super::report_progress);
-    let archive = Archive::open_with(directory.clone(), options)?;
+    let archive = Archive::open(directory.clone(), options)?;
     if archive.ranges().is_empty() {
         warn(&[archive.problems(), archive.warnings()].concat());
         bail!(nothing_in(directory));

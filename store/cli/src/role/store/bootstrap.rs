@@ -10,7 +10,6 @@ use std::path::Path;
 use anyhow::Context as _;
 use fairlead_discovery::dns::Resolver;
 use fairlead_discovery::{registry, srv};
-use fairlead_store::Options;
 use fairlead_store::base::config::{Config, InitialCluster, Url};
 use fairlead_store::state::data_dir;
 use fairlead_store::state::member::member_id;
@@ -24,7 +23,7 @@ const SAVED: &str = "discovered-cluster";
 const DNS_SERVER: &str = "FAIRLEAD_DNS_SERVER";
 
 /// Sets the initial cluster in `config`. May wait without end for the other members.
-pub(super) async fn discover(discovery: &Discovery, config: &mut Config, options: &mut Options) -> anyhow::Result<()> {
+pub(super) async fn discover(discovery: &Discovery, config: &mut Config) -> anyhow::Result<()> {
     if let Discovery::Registry { token, .. } = discovery {
         config.initial_cluster_token.clone_from(token);
     }
@@ -55,7 +54,7 @@ pub(super) async fn discover(discovery: &Discovery, config: &mut Config, options
         && config.peer_tls.trusted_ca_file.is_none()
     {
         // Any host can get a public certificate for its own name, so a forged record would pass the usual check.
-        options.cluster.peer_server_name = Some(domain.trim_end_matches('.').to_owned());
+        config.cluster.peer_server_name = Some(domain.trim_end_matches('.').to_owned());
     }
     save(&config.data_dir, &config.initial_cluster).with_context(|| format!("cannot write {}", saved.display()))
 }

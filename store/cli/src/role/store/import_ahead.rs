@@ -36,7 +36,7 @@ fn convert(serve: &Serve) -> anyhow::Result<()> {
     if let Err(error) = raise_open_files_limit() {
         tracing::warn!(error = &error as &dyn std::error::Error, "cannot raise the limit on open files");
     }
-    if serve.options.cluster.initial_corrupt_check {
+    if serve.config.cluster.initial_corrupt_check {
         tracing::warn!(
             "the initial corruption check reads the whole store before a member serves; for a short pause, turn it off for the first start"
         );

@@ -1,21 +1,17 @@
 //! The trial's HTML report, in the style of the chaos suite's.
 
-use fairlead_chaos_tests::report::{Escaped, document};
+use fairlead_chaos_tests::report::document;
 use fairlead_trial::{Report, Table, Verdict};
+use maud::{Html, html};
 
-fn each<T: AsRef<str>>(tag: &str, texts: &[T]) -> String {
-    texts.iter().map(|text| format!("<{tag}>{}</{tag}>", Escaped(text.as_ref()))).collect()
-}
-
-fn table(heading: &str, table: &Table) -> String {
-    if table.rows.is_empty() {
-        return String::new();
-    }
-    let rows: String = table.rows.iter().map(|row| format!("<tr>{}</tr>\n", each("td", row))).collect();
-    let head = each("th", &table.head);
-    format!(
-        "<h2>{heading}</h2>\n<div class=\"wide\"><table><thead><tr>{head}</tr></thead><tbody>\n{rows}</tbody></table></div>\n"
-    )
+fn table(heading: &str, table: &Table) -> Html {
+    html! { @if !table.rows.is_empty() {
+        h2 { (heading) }
+        div.wide { table {
+            thead { tr { @for name in &table.head { th { (name) } } } }
+            tbody { @for row in &table.rows { tr { @for cell in row { td { (cell) } } } } }
+        } }
+    } }
 }
 
 pub(super) fn render(report: &Report) -> String {
@@ -24,17 +20,16 @@ pub(super) fn render(report: &Report) -> String {
         Verdict::Different => ("bad", "✗ different"),
         _ => ("unk", "? inconclusive"),
     };
-    let facts = report.facts.iter().map(|(name, fact)| format!("<div><dt>{name}</dt><dd>{}</dd></div>", Escaped(fact)));
-    let sections =
-        report.sections().map(|(heading, lines)| format!("<h2>{heading}</h2>\n<ul>{}</ul>\n", each("li", lines)));
-    let body = format!(
-        "<header>\n<p><span class=\"pill {class}\">{word}</span></p>\n<h1>Fairlead on etcd's traffic</h1>\n<p>{}</p>\n\
-         <dl class=\"facts\">{}</dl>\n</header>\n{}{}{}",
-        Escaped(report.summary()),
-        facts.collect::<String>(),
-        sections.collect::<String>(),
-        table("Resources", &report.resources),
-        table("Latest comparisons", &report.comparisons),
-    );
+    let body = html! {
+        header {
+            p { span.pill.(class) { (word) } }
+            h1 { "Fairlead on etcd's traffic" }
+            p { (report.summary()) }
+            dl.facts { @for (name, fact) in &report.facts { div { dt { (name) } dd { (fact) } } } }
+        }
+        @for (heading, lines) in report.sections() { h2 { (heading) } ul { @for line in lines { li { (line) } } } }
+        (table("Resources", &report.resources))
+        (table("Latest comparisons", &report.comparisons))
+    };
     document(&format!("{word}: Fairlead on etcd's traffic"), &body)
 }

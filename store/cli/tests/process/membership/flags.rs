@@ -74,7 +74,8 @@ const VALUE: &[u8] = b"the value to damage";
 /// Flips a bit of [`VALUE`] in the state of a member that is down.
 fn damage(server: &Node) {
     let state = server.path("data/member/state");
-    let engine = fairlead_store::raft::open_state(&state, fairlead_store::rocks_engine()).unwrap();
+    let engine =
+        fairlead_store::raft::open_state(&state, fairlead_store::storage::engine::open::rocks_engine()).unwrap();
     let mut batch = Batch::default();
     for family in [Family::Latest, Family::History] {
         let mut flip = |key: &[u8], row: &[u8]| {

@@ -135,7 +135,10 @@ async fn a_manifest_that_lists_replaced_tables_loses_nothing() {
     node.kill().await;
     damage(&member, "entry:0", &values);
     // Removes the inputs of a compaction that the kill has interrupted. Only the manifest tells them from live tables.
-    drop(fairlead_store::raft::open_state(&member.join("state"), fairlead_store::rocks_engine()).unwrap());
+    drop(
+        fairlead_store::raft::open_state(&member.join("state"), fairlead_store::storage::engine::open::rocks_engine())
+            .unwrap(),
+    );
     fs::write(&files(&member, "MANIFEST")[0], early).unwrap();
     run(&node, "doctor --data-dir d", 1, "either this table is lost").await;
     let printed = run(&node, "member repair --data-dir=d", 0, "nothing that this member had is lost").await;

@@ -17,7 +17,8 @@ use crate::offline::migration::layout::Layout;
 use crate::offline::migration::replica::{RECORD, digest};
 use crate::offline::migration::source::{Source, about};
 use crate::offline::migration::{Error, Replica};
-use crate::raft::{self, OpenEngine};
+use crate::raft;
+use crate::storage::engine::open::OpenEngine;
 use crate::storage::engine::rocks::RocksEngine;
 use crate::storage::engine::{Batch, Family};
 

@@ -18,13 +18,13 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::base::planted::{self, NamedBug};
+use crate::base::planted::{self, Bug};
 use crate::base::simulated;
 use crate::raft::base::consensus::MemberId;
 use crate::raft::base::types::{TransferRequest, Vote, VoteRequest, term_of};
 use crate::raft::leadership::Leadership;
 use crate::raft::peers::messages::Term;
-use crate::raft::peers::messages::{Cause, Suspicion, Witness};
+use crate::raft::peers::messages::{Cause, LeaderLossReport, Suspicion};
 
 /// The first pause after a call to the leader's address has broken off. A dying process closes its sockets one by one.
 const REDIAL_MIN: Duration = Duration::from_millis(1);
@@ -142,7 +142,7 @@ async fn await_silence(leadership: &Leadership, term: Term) {
 async fn is_candidate(leadership: &Leadership, suspicion: Suspicion) -> bool {
     let (me, timing) = (leadership.replica.me, leadership.replica.timing);
     let Some(own) = leadership.witness(suspicion).await else { return false };
-    if planted::is(NamedBug::LoneWitness) {
+    if planted::is(Bug::LoneWitness) {
         return true;
     }
     let membership = Arc::clone(&leadership.replica.raft.server_metrics().borrow_watched().membership_config);
@@ -165,7 +165,7 @@ async fn is_candidate(leadership: &Leadership, suspicion: Suspicion) -> bool {
 
 impl Leadership {
     /// This member's standing for the election, if it shares the suspicion.
-    pub(crate) async fn witness(&self, Suspicion { term, cause }: Suspicion) -> Option<Witness> {
+    pub(crate) async fn witness(&self, Suspicion { term, cause }: Suspicion) -> Option<LeaderLossReport> {
         // A member that has started from an old copy of its disk learns that only from a leader's call (`voting`).
         if !self.heard.ever() {
             return None;
@@ -183,7 +183,7 @@ impl Leadership {
         let forgotten = self.replica.voting.reject_if_behind(&query).and_then(|response| response.last_log_id);
         let state = self.replica.raft.pre_vote(query).await.ok().filter(|state| state.vote == leader_vote(term))?;
         let voting = &self.replica.voting;
-        Some(Witness {
+        Some(LeaderLossReport {
             last_log_id: state.last_log_id.max(forgotten).map(|id| (term_of(&id), id.index())),
             may_campaign: voting.may_campaign() && !voting.is_paused() && !voting.is_stopping(),
             is_fit: self.problem().is_none(),

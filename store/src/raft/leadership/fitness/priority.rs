@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::rule::Survey;
-use crate::base::planted::{self, NamedBug};
+use crate::base::planted::{self, Bug};
 
 /// The first delay, in election timeouts.
 const DELAY_ELECTIONS: u32 = 5;
@@ -53,7 +53,7 @@ impl Losses {
     }
 
     pub(super) fn transferring(&mut self, term: u64, target: u64) {
-        self.transfer = (!planted::is(NamedBug::PriorityIgnoresLinks)).then_some((term, target));
+        self.transfer = (!planted::is(Bug::PriorityIgnoresLinks)).then_some((term, target));
     }
 
     pub(super) fn gave_up(&mut self, target: u64, now: Instant) {
@@ -95,7 +95,7 @@ impl Preferred {
         let waits = preferred.into_iter().map(|(id, report)| {
             // It may have restarted between two surveys.
             let fit_for = (now - self.0[&id]).min(report.uptime);
-            let is_skipped = planted::is(NamedBug::PriorityWithoutDelay);
+            let is_skipped = planted::is(Bug::PriorityWithoutDelay);
             let delay = if is_skipped { Duration::ZERO } else { losses.delay(id, now, survey.election) };
             (report.rank(), Reverse(delay.saturating_sub(fit_for)), id)
         });

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 
 use super::priority::Preferred;
 use super::rule::{Report, Survey};
-use crate::base::planted::{self, NamedBug};
+use crate::base::planted::{self, Bug};
 use crate::raft::base::consensus::MemberId;
 use crate::raft::leadership::{Leadership, transfer};
 use crate::raft::peers::callback::Dials;
@@ -96,7 +96,7 @@ async fn report_of(leadership: &Leadership, id: u64, applied: u64, dials: Dials)
     let Bulletin { vitals, stopping, can_archive, priority, uptime, unreachable: by_probes, .. } =
         bulletin.unwrap_or_else(|| Bulletin { vitals: Vitals::assumed(election), ..Bulletin::default() });
     // Its probes are older than the calls that it has just made.
-    if dials == Dials::Caller && unreachable.is_empty() && !planted::is(NamedBug::PriorityIgnoresLinks) {
+    if dials == Dials::Caller && unreachable.is_empty() && !planted::is(Bug::PriorityIgnoresLinks) {
         unreachable.extend(by_probes.into_iter().filter(|other| *other != me));
     }
     let is_held_back = leadership.fitness.state().losses.holds_back(id, Instant::now(), election);
@@ -137,11 +137,11 @@ fn publish(leadership: &Leadership, survey: &Survey, is_complete: bool) {
 async fn hand_over(leadership: &Leadership, survey: &Survey, preferred: &mut Preferred) -> bool {
     let due = preferred.successor(survey, &leadership.fitness.state().losses, Instant::now());
     let (successor, problem) = match (survey.successor(), due) {
-        (Some((_, problem)), _) if problem != Problem::Unreachable && planted::is(NamedBug::SickLeaderStays) => {
+        (Some((_, problem)), _) if problem != Problem::Unreachable && planted::is(Bug::SickLeaderStays) => {
             return false;
         }
         (Some((fitter, problem)), _) => (fitter, Some(problem)),
-        (None, Some(due)) if planted::is(NamedBug::PriorityIgnoresLinks) => (due, None),
+        (None, Some(due)) if planted::is(Bug::PriorityIgnoresLinks) => (due, None),
         (None, Some(due)) if is_confirmed(leadership, survey, due).await => (due, None),
         (None, Some(due)) => {
             tracing::info!(target: "raft", to = %MemberId(due), "postponed a leadership transfer to a preferred member that lacks a link");

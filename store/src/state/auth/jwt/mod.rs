@@ -17,8 +17,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::settings::TTL_DEFAULT;
 use super::{Error, Identity};
+use crate::base::config::auth::TTL_DEFAULT;
 use crate::base::config::duration;
 use signature::Method;
 

@@ -47,7 +47,7 @@ impl Buffer {
     }
 
     /// The bytes in use, to be changed.
-    pub fn as_mut_slice(&mut self) -> &mut [u8] {
+    pub(crate) fn as_mut_slice(&mut self) -> &mut [u8] {
         &mut self.raw[self.start..self.start + self.length]
     }
 
@@ -72,7 +72,7 @@ impl Buffer {
     ///
     /// # Panics
     /// If fewer than `count` bytes are in use.
-    pub fn drain_front(&mut self, count: usize, keep_bytes_max: usize) {
+    pub(crate) fn drain_front(&mut self, count: usize, keep_bytes_max: usize) {
         let left = self.length - count;
         if self.capacity() > keep_bytes_max.max(left) + 2 * BLOCK_BYTES {
             let mut smaller = Buffer::zeroed(keep_bytes_max.max(left));

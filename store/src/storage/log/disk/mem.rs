@@ -134,7 +134,8 @@ impl MemDisk {
     }
 
     /// Writes fail with EIO, or no longer.
-    pub fn set_failing_writes(&self, failing: bool) {
+    #[cfg(test)]
+    pub(crate) fn set_failing_writes(&self, failing: bool) {
         self.lock().failing_writes = failing;
     }
 
@@ -150,7 +151,8 @@ impl MemDisk {
     }
 
     /// Lets one held sync pass.
-    pub fn allow_sync(&self) {
+    #[cfg(test)]
+    pub(crate) fn allow_sync(&self) {
         let mut inner = self.lock();
         inner.syncs_left = inner.syncs_left.map(|left| left + 1);
         self.shared.released.notify_all();
@@ -160,7 +162,8 @@ impl MemDisk {
     ///
     /// # Panics
     /// If there is no such byte.
-    pub fn flip_bit(&self, path: &Path, offset: u64, bit: u8) {
+    #[cfg(test)]
+    pub(crate) fn flip_bit(&self, path: &Path, offset: u64, bit: u8) {
         let at = usize::try_from(offset).expect("fits memory");
         self.damage(path, |bytes| bytes[at] ^= 1 << (bit % 8));
     }

@@ -57,14 +57,8 @@ impl RealDisk {
 
     /// Opens files for reading only, to inspect a log.
     #[must_use]
-    pub fn read_only() -> RealDisk {
+    pub(crate) fn read_only() -> RealDisk {
         RealDisk { direct: false, fsync: false, is_writable: false }
-    }
-
-    /// Whether O_DIRECT is used.
-    #[must_use]
-    pub fn is_direct(&self) -> bool {
-        self.direct
     }
 
     fn open_with(&self, path: &Path, options: &mut fs::OpenOptions) -> io::Result<RealFile> {

@@ -17,7 +17,7 @@ struct Reading {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Witness {
+pub(super) struct ClockJumpDetector {
     /// The highest since the last jump.
     last: Option<Reading>,
     ticked: Option<Instant>,
@@ -25,10 +25,10 @@ pub(super) struct Witness {
     pub(super) expects_step: bool,
 }
 
-impl Witness {
+impl ClockJumpDetector {
     /// Continues after a segment with this end and time, which was written in `term`.
-    pub(super) fn after(next: u64, time: Time, term: u64) -> Witness {
-        Witness { last: Some(Reading { next, time, term, is_tick: true }), ticked: None, expects_step: false }
+    pub(super) fn after(next: u64, time: Time, term: u64) -> ClockJumpDetector {
+        ClockJumpDetector { last: Some(Reading { next, time, term, is_tick: true }), ticked: None, expects_step: false }
     }
 
     /// Takes the time of the entry at `index`.
@@ -88,18 +88,18 @@ mod tests {
         let jump = |from, index, before, after, is_step| {
             Some(Break { from, index, before: at(before), after: at(after), is_step, is_unproven: false, set_by: 0 })
         };
-        let mut witness = Witness::after(5, at(100), 1);
-        assert_eq!(witness.entry(5, 1, at(95)), None, "stamped before the segment, and applied after it");
-        assert_eq!(witness.entry(6, 1, at(101)), None);
-        assert_eq!(witness.entry(7, 1, at(500)), None, "a backlog");
-        assert_eq!(witness.entry(9, 2, at(497)), jump(8, 9, 500, 497, false));
-        assert_eq!(witness.tick(10, 2, at(498)), None);
-        assert_eq!(witness.entry(10, 2, at(498)), None);
-        assert_eq!(witness.entry(11, 2, at(900)), jump(11, 11, 498, 900, true));
-        assert_eq!(witness.tick(12, 2, at(499)), jump(12, 12, 900, 499, false));
-        assert_eq!(witness.entry(13, 3, at(520)), jump(12, 13, 499, 520, false));
-        assert_eq!(witness.tick(14, 3, at(520)), None);
+        let mut detector = ClockJumpDetector::after(5, at(100), 1);
+        assert_eq!(detector.entry(5, 1, at(95)), None, "stamped before the segment, and applied after it");
+        assert_eq!(detector.entry(6, 1, at(101)), None);
+        assert_eq!(detector.entry(7, 1, at(500)), None, "a backlog");
+        assert_eq!(detector.entry(9, 2, at(497)), jump(8, 9, 500, 497, false));
+        assert_eq!(detector.tick(10, 2, at(498)), None);
+        assert_eq!(detector.entry(10, 2, at(498)), None);
+        assert_eq!(detector.entry(11, 2, at(900)), jump(11, 11, 498, 900, true));
+        assert_eq!(detector.tick(12, 2, at(499)), jump(12, 12, 900, 499, false));
+        assert_eq!(detector.entry(13, 3, at(520)), jump(12, 13, 499, 520, false));
+        assert_eq!(detector.tick(14, 3, at(520)), None);
         tokio::time::advance(std::time::Duration::from_secs(60)).await;
-        assert_eq!(witness.tick(14, 3, at(580)), jump(14, 14, 520, 580, false), "a pause");
+        assert_eq!(detector.tick(14, 3, at(580)), jump(14, 14, 520, 580, false), "a pause");
     }
 }

@@ -9,7 +9,7 @@ use super::host::Host;
 use super::record::Record;
 use crate::state::member::version;
 
-pub(super) struct Ledger {
+pub(super) struct RecordCache {
     /// What `record` was decoded from.
     stored: Bytes,
     record: Option<Record>,
@@ -28,9 +28,9 @@ pub(super) fn decode(stored: &[u8]) -> Option<Record> {
     serde_json::from_slice(stored.get(size_of::<u64>()..)?).ok()
 }
 
-impl Ledger {
-    pub(super) fn new() -> Ledger {
-        Ledger { stored: Bytes::new(), record: None, since: Instant::now(), refreshed: Instant::now() }
+impl RecordCache {
+    pub(super) fn new() -> RecordCache {
+        RecordCache { stored: Bytes::new(), record: None, since: Instant::now(), refreshed: Instant::now() }
     }
 
     pub(super) fn refresh(&mut self, host: &dyn Host) {
@@ -60,7 +60,7 @@ impl Ledger {
         self.record.as_ref().map_or(0, |it| it.running.saturating_add(self.since.elapsed().as_millis() as i64))
     }
 
-    /// Replaces the record by a changed copy of [`Ledger::present`], and waits until that is agreed.
+    /// Replaces the record by a changed copy of [`RecordCache::present`], and waits until that is agreed.
     pub(super) async fn store(&mut self, host: &dyn Host, record: Record) -> io::Result<()> {
         if !is_replicated(host) {
             if !record.recipients.is_empty() {

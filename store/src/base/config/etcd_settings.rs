@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// The query parameter of a GET of [`PATH`](super::PATH) with the releases of etcd to report on, separated by commas.
+/// The query parameter of a GET of the fence's route with the releases of etcd to report on, separated by commas.
 pub const RELEASES_PARAMETER: &str = "etcd";
 
 /// The most releases that one request gets a report on.
@@ -31,10 +31,6 @@ type Describe = dyn Fn(&str, u64) -> Option<EtcdSettings> + Send + Sync;
 /// Works out [`EtcdSettings`].
 #[derive(Clone)]
 pub struct SettingsSource(pub(crate) Arc<Describe>);
-
-// `Options` holds one, and was released with both traits.
-impl std::panic::UnwindSafe for SettingsSource {}
-impl std::panic::RefUnwindSafe for SettingsSource {}
 
 impl SettingsSource {
     /// `describe` gets a release, and the most bytes that etcd's database will have. It may block, and returns `None` for a

@@ -1,7 +1,7 @@
 //! `member/BACKUPS`: the scheduled backups that were taken of this data directory. Retention deletes no others.
 //!
 //! A member id cannot say that: it follows from the flags, so an emptied, restored or rolled-back directory has the same one.
-//! The ledger is lost and rolled back together with the data. Any damage to it only keeps more files.
+//! The list is lost and rolled back together with the data. Any damage to it only keeps more files.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::state::snapshot_file::Summary;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Ledger {
+pub(crate) struct OwnBackups {
     /// The absolute path of `--backup-dir` at the newest backup.
     pub(crate) directory: PathBuf,
     /// When the first backup of a store that was not empty was started, in seconds since the epoch.
@@ -38,11 +38,11 @@ fn path(data_dir: &Path) -> PathBuf {
     data_dir.join("member/BACKUPS")
 }
 
-impl Ledger {
+impl OwnBackups {
     /// Empty if the file does not exist.
-    pub(crate) fn load(data_dir: &Path) -> io::Result<Ledger> {
+    pub(crate) fn load(data_dir: &Path) -> io::Result<OwnBackups> {
         match std::fs::read(path(data_dir)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Ledger::default()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(OwnBackups::default()),
             read => Ok(serde_json::from_slice(&read?)?),
         }
     }

@@ -10,14 +10,15 @@ use std::{fs, io};
 use rustix::fs::Access;
 
 use crate::base::config::Config;
+use crate::base::config::etcd_settings::EtcdSettings;
+use crate::base::config::etcd_settings::RELEASES_MAX;
 use crate::base::simulated;
 use crate::offline::migration::staged::{self, Manifest};
 use crate::offline::migration::{self, EtcdCluster};
 use crate::rpc::Context;
 use crate::state::data_dir;
 use crate::state::data_dir::disks;
-use crate::state::fence::settings::RELEASES_MAX;
-use crate::state::fence::{EtcdSettings, Fence, Prepared, Report};
+use crate::state::fence::{Fence, Prepared, Report};
 use crate::storage::engine::Snapshot;
 
 /// Between two checks while the fence is set.
@@ -33,7 +34,7 @@ const LEASE_BYTES: u64 = 64;
 const OTHER_BUCKETS_BYTES: u64 = 128 << 10;
 
 /// A member's directories, and the result of the last attempt.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Preparer {
     data_dir: PathBuf,
     wal_dir: Option<PathBuf>,
@@ -43,12 +44,12 @@ pub(crate) struct Preparer {
 }
 
 /// Runs until shutdown. Touches no file in a cluster that was never fenced.
-pub(crate) async fn run(ctx: Context) {
-    let (mut fences, preparer) = (ctx.members.fence().subscribe(), &ctx.extras().preparer);
+pub(crate) async fn run(ctx: Context, preparer: Arc<Preparer>) {
+    let mut fences = ctx.members.fence().subscribe();
     let reconciling = async {
         loop {
             let wanted = *fences.borrow_and_update();
-            let pause = if wanted.generation == 0 { None } else { attempt(&ctx, preparer, wanted).await };
+            let pause = if wanted.generation == 0 { None } else { attempt(&ctx, &preparer, wanted).await };
             match pause {
                 Some(pause) => drop(tokio::time::timeout(pause, fences.changed()).await),
                 None if fences.changed().await.is_err() => return,
@@ -61,7 +62,8 @@ pub(crate) async fn run(ctx: Context) {
 
 /// Returns the time until the next attempt, if one is needed.
 async fn attempt(ctx: &Context, preparer: &Arc<Preparer>, wanted: Fence) -> Option<Duration> {
-    let (member, own) = (ctx.clone(), Arc::clone(preparer));
+    let member = ctx.clone();
+    let own = Arc::clone(preparer);
     let work = simulated::blocking(move || member.mvcc.read(|view| own.reconcile(&member, view.snapshot(), wanted)));
     match work.await.unwrap_or_else(|error| Err(io::Error::other(error))) {
         Ok(is_final) => (!is_final).then_some(CHECK_INTERVAL),
@@ -74,7 +76,7 @@ async fn attempt(ctx: &Context, preparer: &Arc<Preparer>, wanted: Fence) -> Opti
 }
 
 fn etcd_settings(ctx: &Context, releases: &str) -> Vec<EtcdSettings> {
-    let Some(source) = ctx.extras().options.etcd_settings.as_ref().filter(|_| !releases.is_empty()) else {
+    let Some(source) = ctx.config.etcd_settings.as_ref().filter(|_| !releases.is_empty()) else {
         return Vec::new();
     };
     let leases = ctx.leases.ids_by_expiry().len() as u64;
@@ -86,7 +88,8 @@ fn etcd_settings(ctx: &Context, releases: &str) -> Vec<EtcdSettings> {
 impl Preparer {
     pub(crate) fn new(config: &Config, incarnation: u64) -> Preparer {
         let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
-        let (data_dir, wal_dir) = (absolute(&config.data_dir), config.wal_dir.as_ref().map(absolute));
+        let data_dir = absolute(&config.data_dir);
+        let wal_dir = config.wal_dir.as_ref().map(absolute);
         Preparer { data_dir, wal_dir, incarnation, outcome: Mutex::default() }
     }
 
@@ -96,7 +99,8 @@ impl Preparer {
 
     /// With the settings for each of `releases`, which are separated by commas. Blocks.
     pub(crate) fn report(&self, ctx: &Context, releases: &str) -> Report {
-        let (fence, status) = (ctx.members.fence().get(), ctx.consensus.status());
+        let fence = ctx.members.fence().get();
+        let status = ctx.consensus.status();
         let outcome = self.outcome().clone().filter(|(of, _)| fence.is_set() && *of == fence.generation);
         let (prepared, failure) = match outcome {
             Some((_, Ok(prepared))) => (Some(prepared), None),
@@ -149,13 +153,15 @@ impl Preparer {
         staged::discard(&self.data_dir, staged::NAME)?;
         self.require_fit(ctx)?;
         *self.outcome() = None;
-        let (part, whole) = (self.data_dir.join(staged::PART), self.data_dir.join(staged::NAME));
+        let part = self.data_dir.join(staged::PART);
+        let whole = self.data_dir.join(staged::NAME);
         let written = (|| {
-            data_dir::make(&part.join("snap")).map_err(crate::offline::recovery::failed)?;
+            data_dir::make(&part.join("snap")).map_err(crate::base::files::failed)?;
             let (revision, hash) = migration::export_snap_dir(state, &etcd, &part.join("snap"))?;
             let prepared = Prepared { cluster: etcd.id, revision, hash };
-            let (member, incarnation, has_wal_dir) =
-                (ctx.consensus.status().member, self.incarnation, self.wal_dir.is_some());
+            let member = ctx.consensus.status().member;
+            let incarnation = self.incarnation;
+            let has_wal_dir = self.wal_dir.is_some();
             Manifest { member, incarnation, generation: fence.generation, has_wal_dir, etcd, prepared }.write(&part)?;
             fs::rename(&part, &whole)?;
             staged::sync(&self.data_dir).map(|()| prepared)
@@ -170,14 +176,16 @@ impl Preparer {
 
     /// Fails with what would keep the directory from being written, or from being put in place of `member`.
     fn require_fit(&self, ctx: &Context) -> io::Result<()> {
-        let (member, root) = (self.data_dir.join("member"), self.data_dir.display());
+        let member = self.data_dir.join("member");
+        let root = self.data_dir.display();
         let resolve = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
         disks::require_movable_member(&self.data_dir, self.wal_dir.as_deref())?;
         for name in [staged::NAME, staged::PART, data_dir::SWITCHED] {
             disks::require_plain(&self.data_dir.join(name))?;
         }
         let device = rustix::fs::statvfs(&self.data_dir)?;
-        let (free, size) = (device.f_bavail * device.f_frsize, u64::try_from(ctx.mvcc.sizes().in_use).unwrap_or(0));
+        let free = device.f_bavail * device.f_frsize;
+        let size = u64::try_from(ctx.mvcc.sizes().in_use).unwrap_or(0);
         let needed = size + size / 4 + HEADROOM_BYTES;
         let log_device = self.wal_dir.as_ref().map(rustix::fs::statvfs).transpose()?;
         Err(io::Error::other(if ctx.alarms.corrupt() {

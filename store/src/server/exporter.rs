@@ -4,9 +4,9 @@ use std::fs::File;
 use std::io;
 use std::sync::Arc;
 
-use super::{Snapshots, StreamBackup};
 use crate::offline::migration;
 use crate::raft::Exporter;
+use crate::rpc::{Snapshots, StreamBackup};
 use crate::state::snapshot_file;
 use crate::storage::engine;
 
