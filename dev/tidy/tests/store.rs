@@ -1,21 +1,22 @@
 //! The modules of `store/src` import one way, in the order that ARCHITECTURE.md draws.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 const SOURCE: &str = "../../store/src";
 
-/// Public paths of a release whose item is defined in a higher module. The store itself uses the definition.
-const RELEASED_PATHS: [(&str, &str, &[&str]); 2] =
-    [("rpc", "http", &["routes"]), ("snapshot_file", "backup", &["load", "read_header", "verify"])];
-
-/// The modules of the drawing, the highest first.
+/// The modules of the drawing, the highest first. A part whose row names no modules counts as one.
 fn drawn_modules() -> Vec<String> {
     let page = fs::read_to_string("../../ARCHITECTURE.md").expect("the page is readable");
     let (_, section) = page.split_once("\n### Layers\n").expect("the page has a section on the store's layers");
     let drawing = section.split("```").nth(1).expect("the section has a drawing");
-    let layers = drawing.lines().filter_map(|line| Some(line.split_once(':')?.1));
-    layers.flat_map(str::split_whitespace).map(str::to_owned).collect()
+    let rows = drawing.lines().filter_map(|line| line.split_once(':'));
+    rows.flat_map(|(part, modules)| match modules.trim() {
+        "" => vec![part.to_owned()],
+        modules => modules.split_whitespace().map(|module| format!("{part}::{module}")).collect(),
+    })
+    .collect()
 }
 
 fn files(directory: &Path) -> Vec<PathBuf> {
@@ -58,50 +59,32 @@ fn expand(text: &str) -> (Vec<String>, &str) {
     }
 }
 
-/// The paths in `code` that start at the crate's root, which is `depth` modules away.
-fn paths_from_root(code: &str, depth: usize) -> Vec<String> {
-    let starts = ["crate::".to_owned(), "super::".repeat(depth)];
-    starts.iter().flat_map(|start| code.split(start.as_str()).skip(1)).flat_map(|rest| expand(rest).0).collect()
+/// The position in `order` of the module that holds `path`.
+fn rank(order: &[String], path: &str) -> Option<usize> {
+    let path = if path.starts_with(char::is_uppercase) { "server::store" } else { path };
+    order.iter().position(|module| format!("{path}::").starts_with(&format!("{module}::")))
 }
 
-/// The module that defines `path`.
-fn defining_module(path: &str) -> &str {
-    let mut segments = path.split("::");
-    let (first, second) = (segments.next().unwrap_or_default(), segments.next().unwrap_or_default());
-    let moved = RELEASED_PATHS.iter().find(|(module, _, names)| *module == first && names.contains(&second));
-    match (moved, first) {
-        (Some((_, defining, _)), _) => defining,
-        (None, "Options") => "options",
-        (None, "Error" | "Seams" | "Store") => "store",
-        (None, _) => first,
-    }
-}
-
-/// What `code` in `module` names that is not below it in `order`.
+/// What `code` in `module` names that is above it in `order`.
 fn upward_imports(order: &[String], module: &[String], code: &str) -> Vec<String> {
-    let own = module[0].as_str();
-    let allowed: Vec<&str> = order.iter().map(String::as_str).skip_while(|it| *it != own).collect();
-    let mut paths = paths_from_root(code, module.len());
-    for (released, defining, names) in RELEASED_PATHS {
-        if module == [released] {
-            let is_last = |path: &str| path.rsplit("::").next().is_some_and(|last| names.contains(&last));
-            paths.retain(|path| !(defining_module(path) == defining && is_last(path)));
-        }
-        let calls = names.iter().map(|name| format!("{released}::{name}"));
-        paths.extend(calls.filter(|call| code.contains(&format!("{call}("))));
+    let after = |start: &str| code.split(start).skip(1).flat_map(|rest| expand(rest).0).collect::<Vec<_>>();
+    let mut paths = [after("crate::"), after(&"super::".repeat(module.len()))].concat();
+    if module.len() > 1 {
+        let siblings = after(&"super::".repeat(module.len() - 1));
+        paths.extend(siblings.iter().map(|path| format!("{}::{path}", module[0])));
     }
-    paths.retain(|path| !allowed.contains(&defining_module(path)));
+    let own = rank(order, &module.join("::")).unwrap_or(0);
+    paths.retain(|path| rank(order, path).is_some_and(|rank| rank < own));
     paths
 }
 
 #[test]
 fn the_drawing_names_each_module_once() {
-    let mut modules: Vec<String> = sources().into_iter().map(|(module, _)| module[0].clone()).collect();
-    modules.sort();
-    modules.dedup();
-    let mut drawn = drawn_modules();
-    drawn.sort();
-    assert_eq!(drawn, modules);
+    let order = drawn_modules();
+    let modules = sources().into_iter().map(|(module, _)| module.join("::"));
+    let is_part = |module: &String| order.iter().any(|drawn| drawn.starts_with(&format!("{module}::")));
+    let ranks = modules.filter(|module| !is_part(module)).map(|module| rank(&order, &module).ok_or(module));
+    assert_eq!(ranks.collect::<Result<BTreeSet<_>, _>>(), Ok((0..order.len()).collect()));
 }
 
 #[test]
@@ -117,16 +100,15 @@ fn a_module_names_only_those_below_it() {
 
 #[test]
 fn each_form_of_an_upward_import_is_found() {
-    let module = ["mvcc".to_owned(), "writer".to_owned()];
+    let module = ["state", "mvcc", "writer"].map(str::to_owned);
     for (code, expected) in [
-        ("use crate::engine::{self, Batch};", ""),
-        ("use crate::apply::Refusal;", "apply::Refusal"),
-        ("use crate::{\n    engine::{Batch, Family},\n    raft as r, meta,\n};", "raft"),
-        ("let it = super::super::rpc::Context::new(parts);", "rpc::Context::new"),
+        ("use crate::storage::engine::{self, Batch};", ""),
+        ("use crate::state::apply::Reply;", "state::apply::Reply"),
+        ("use super::super::lease::Lessor;", "state::lease::Lessor"),
+        ("use crate::{\n    storage::{engine, meta},\n    raft as r, base,\n};", "raft"),
+        ("let it = super::super::super::rpc::Context::new(parts);", "rpc::Context::new"),
         ("use crate::Store;", "Store"),
     ] {
         assert_eq!(upward_imports(&drawn_modules(), &module, code).join(" "), expected, "{code}");
     }
-    let raft = ["raft".to_owned()];
-    assert_eq!(upward_imports(&drawn_modules(), &raft, "snapshot_file::load(path)"), ["snapshot_file::load"]);
 }
