@@ -27,9 +27,9 @@ use crate::metrics::Metrics;
 use crate::request::parameters;
 
 pub(crate) use checks::EtcdMember;
-pub use checks::{Component, Etcd, Fine, Hook, Keys, Stopping};
-pub use fairlead_apiserver_base::done::Done;
-pub use log::Log;
+pub(crate) use checks::{Component, Etcd, Fine, Hook, Keys, Stopping};
+pub(crate) use fairlead_apiserver_base::done::Done;
+pub(crate) use log::Log;
 
 /// Something that can be well or not.
 #[async_trait]
@@ -46,7 +46,7 @@ pub trait Check: fmt::Debug + Send + Sync {
 
 /// Which of the three questions a check belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub(crate) enum Scope {
     /// Whether to send requests: `/readyz` alone.
     Ready,
     /// All three; `/livez` overlooks it for the grace period.
@@ -57,7 +57,7 @@ pub enum Scope {
 
 /// The checks of a process.
 #[derive(Debug)]
-pub struct Health {
+pub(crate) struct Health {
     checks: Vec<(Scope, Arc<dyn Check>)>,
     /// Checks that run only if a request includes them.
     optional: Vec<Arc<dyn Check>>,
@@ -68,7 +68,7 @@ pub struct Health {
 
 impl Health {
     /// With these checks, in this order. `grace` is how long a start may take before `/livez` says that it hangs.
-    pub fn new(checks: Vec<(Scope, Arc<dyn Check>)>, grace: Duration, metrics: Metrics) -> Health {
+    pub(crate) fn new(checks: Vec<(Scope, Arc<dyn Check>)>, grace: Duration, metrics: Metrics) -> Health {
         Health { checks, optional: Vec::new(), started: Instant::now(), grace, metrics }
     }
 
@@ -97,7 +97,7 @@ impl Health {
     }
 
     /// The answer, if the path is one of ours.
-    pub async fn serve(&self, path: &str, query: &str) -> Option<Response<Body>> {
+    pub(crate) async fn serve(&self, path: &str, query: &str) -> Option<Response<Body>> {
         let (question, name) = match path.strip_prefix('/')?.split_once('/') {
             Some((question, name)) => (question, Some(name)),
             None => (path.trim_start_matches('/'), None),

@@ -23,7 +23,7 @@ use crate::request::parameter;
 
 /// See above.
 #[derive(Debug)]
-pub struct Inside {
+pub(crate) struct Inside {
     /// Whose caches are told of.
     pub stores: Arc<Stores>,
     /// Where requests wait.
@@ -32,7 +32,7 @@ pub struct Inside {
 
 impl Inside {
     /// The answer to a GET, if the path is one of ours.
-    pub async fn serve(&self, path: &str, query: &str) -> Option<Response<Body>> {
+    pub(crate) async fn serve(&self, path: &str, query: &str) -> Option<Response<Body>> {
         let path = path.strip_prefix("/debug/")?;
         if path == "caches" {
             return Some(answer("application/json", self.caches().await));

@@ -9,29 +9,29 @@
 //! ```
 //! Works with any etcd v3 store, Fairlead's or etcd.
 
-pub mod aggregator;
+mod aggregator;
 pub mod api;
-pub mod bootstrap;
+mod bootstrap;
 pub mod certificates;
 pub mod config;
 pub mod discovery;
 mod endpoints;
-pub mod filters;
-pub mod flow_control;
+mod filters;
+mod flow_control;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 pub mod handler;
-pub mod health;
-pub mod inside;
-pub mod lifecycle;
-pub mod metrics;
+mod health;
+mod inside;
+mod lifecycle;
+mod metrics;
 mod nodes;
 mod openapi;
 pub mod process;
-pub mod routes;
+mod routes;
 #[cfg(test)]
 mod served_test;
-pub mod server;
+mod server;
 mod takeover;
 mod websocket;
 

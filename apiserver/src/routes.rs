@@ -14,12 +14,12 @@ use crate::inside::Inside;
 use crate::metrics::{self, Metrics, Scrape};
 
 /// What is answered here, for the list at `/`.
-pub const PATHS: [&str; 7] =
+pub(crate) const PATHS: [&str; 7] =
     [CONFIGURATION_PATH, "/healthz", "/livez", "/metrics", "/metrics/slis", KEYS_PATH, "/readyz"];
 
 /// See above.
 #[derive(Debug)]
-pub struct Routes {
+pub(crate) struct Routes {
     /// `/healthz`, `/livez`, `/readyz`.
     pub health: Health,
     /// `/metrics`.

@@ -35,7 +35,7 @@ mod error;
 mod garbage_collector;
 mod manager;
 mod namespace;
-pub mod owner;
+mod owner;
 mod policy_status;
 mod resources;
 mod root_ca;

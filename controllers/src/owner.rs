@@ -7,7 +7,7 @@ use fairlead_api::object::{Map, Object, Value};
 
 /// One owner.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Owner {
+pub(crate) struct Owner {
     /// The owner's version.
     pub api_version: String,
     /// Its kind.
@@ -24,17 +24,13 @@ pub struct Owner {
 
 impl Owner {
     /// The owners of an object.
-    pub fn all(object: &Object) -> Vec<Owner> {
+    pub(crate) fn all(object: &Object) -> Vec<Owner> {
         object.owner_references().iter().filter_map(Value::as_map).map(Owner::of_reference).collect()
     }
 
-    /// The one that manages it.
-    pub fn controller_of(object: &Object) -> Option<Owner> {
-        Owner::all(object).into_iter().find(|owner| owner.controller)
-    }
-
     /// A reference to an object that manages what has it.
-    pub fn controlling(owner: &Object) -> Owner {
+    #[cfg(test)]
+    pub(crate) fn controlling(owner: &Object) -> Owner {
         Owner {
             api_version: owner.kind.group_version().to_string(),
             kind: owner.kind.kind.to_string(),
@@ -76,7 +72,7 @@ impl Owner {
     }
 
     /// The group and version; that of nobody when it is none.
-    pub fn group_version(&self) -> GroupVersion {
+    pub(crate) fn group_version(&self) -> GroupVersion {
         GroupVersion::parse(&self.api_version).unwrap_or(GroupVersion::of("", ""))
     }
 }
@@ -95,7 +91,7 @@ mod tests {
         let owner = Owner::controlling(&set);
         let mut pod = Object { kind: GroupVersionKind::of("", "v1", "Pod"), fields: Map::new() };
         pod.metadata_mut().insert("ownerReferences", vec![owner.to_reference()]);
-        assert_eq!(Owner::controller_of(&pod), Some(owner.clone()));
+        assert_eq!(Owner::all(&pod), std::slice::from_ref(&owner));
         assert_eq!(owner.group_version(), GroupVersion::of("apps", "v1"));
     }
 }

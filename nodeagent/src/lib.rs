@@ -5,7 +5,7 @@
 //! and serve the HTTPS port (`-server`).
 //!
 //! [`parse`] turns a command line into a [`Config`], [`Agent::build`] opens files, ports and the runtime, and [`Agent::run`] runs
-//! until it is told to stop. A program that uses the embedded runtime must call [`shim_main`] when it is started with
+//! until it is told to stop. A program that uses the embedded runtime must call [`fairlead_runtime::shim_main`] when it is started with
 //! [`Config::shim_command`], and one that uses `--network` must handle [`Config::data_plane_command`].
 
 mod agent;

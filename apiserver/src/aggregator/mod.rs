@@ -49,7 +49,7 @@ use backend::{Backend, Target};
 use proxy::Tunnels;
 use told::Told;
 
-pub use registration::Registration;
+pub(crate) use registration::Registration;
 
 pub(crate) const SERVICES: GroupResource = GroupResource::of("apiregistration.k8s.io", "apiservices");
 
@@ -60,7 +60,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(500);
 
 /// How other servers are reached.
 #[derive(Clone, Debug, Default)]
-pub struct Config {
+pub(crate) struct Config {
     /// By which address of a Service.
     pub routing: Routing,
     /// The certificate and its key, in PEM, by which they know us.
@@ -80,7 +80,7 @@ struct Route {
 
 /// Requests that others answer, and those that we do.
 #[derive(Debug)]
-pub struct Routes {
+pub(crate) struct Routes {
     others: RwLock<HashMap<GroupVersion, Route>>,
     tunnels: Tunnels,
     forwards_redirects: bool,
@@ -103,7 +103,7 @@ impl Routes {
 
 /// Our own API with those of others beside it.
 #[derive(Debug)]
-pub struct Aggregated {
+pub(crate) struct Aggregated {
     /// Where requests go.
     pub routes: Arc<Routes>,
     /// Who answers what nobody else does.
@@ -152,7 +152,7 @@ type Identities = watch::Receiver<Option<(Vec<u8>, Vec<u8>)>>;
 
 /// Follows APIServices. A task: run it.
 #[derive(Debug)]
-pub struct Aggregator {
+pub(crate) struct Aggregator {
     objects: Arc<dyn Objects>,
     world: Arc<dyn World>,
     config: Config,
@@ -181,7 +181,7 @@ pub(crate) fn is_available(service: &Object) -> bool {
 
 impl Aggregator {
     /// For the APIServices of `objects`; `others` is where discovery finds what they serve.
-    pub fn new(objects: Arc<dyn Objects>, world: Arc<dyn World>, config: Config, others: Others) -> Aggregator {
+    pub(crate) fn new(objects: Arc<dyn Objects>, world: Arc<dyn World>, config: Config, others: Others) -> Aggregator {
         let routes = Arc::new(Routes {
             others: RwLock::default(),
             tunnels: Tunnels::default(),
@@ -212,12 +212,12 @@ impl Aggregator {
     }
 
     /// Where requests go, from now on.
-    pub fn routes(&self) -> Arc<Routes> {
+    pub(crate) fn routes(&self) -> Arc<Routes> {
         Arc::clone(&self.routes)
     }
 
     /// Runs until `shutdown`; tunnels end with it.
-    pub async fn run(mut self, shutdown: CancellationToken) {
+    pub(crate) async fn run(mut self, shutdown: CancellationToken) {
         let mut services = self.objects.follow(&SERVICES);
         // Followed only when there are other servers.
         let mut endpoints: Option<Box<dyn Follower>> = None;

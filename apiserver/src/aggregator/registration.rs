@@ -28,7 +28,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// Keeps them. A task: run it.
 #[derive(Debug)]
-pub struct Registration {
+pub(crate) struct Registration {
     objects: Arc<dyn Objects>,
     builtin: BTreeSet<GroupVersion>,
     /// Versions that definitions serve, by their names.
@@ -63,7 +63,7 @@ fn served(definition: &Object) -> BTreeSet<GroupVersion> {
 
 impl Registration {
     /// For what `resources` hold now, and the definitions of `objects` from now on.
-    pub fn new(objects: Arc<dyn Objects>, resources: &Registry) -> Registration {
+    pub(crate) fn new(objects: Arc<dyn Objects>, resources: &Registry) -> Registration {
         let tables = resources.tables();
         let versions = tables.iter().map(|definition| &definition.resource.group_version);
         Registration {
@@ -77,7 +77,7 @@ impl Registration {
     }
 
     /// Runs until `shutdown`.
-    pub async fn run(mut self, shutdown: CancellationToken) {
+    pub(crate) async fn run(mut self, shutdown: CancellationToken) {
         let (mut services, mut definitions) = (self.objects.follow(&SERVICES), self.objects.follow(&DEFINITIONS));
         let mut again = None;
         loop {

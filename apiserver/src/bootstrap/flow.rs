@@ -137,12 +137,12 @@ fn schemas() -> Vec<Object> {
 }
 
 /// All of them, levels first.
-pub fn defaults() -> Vec<Object> {
+pub(crate) fn defaults() -> Vec<Object> {
     levels().into_iter().chain(schemas()).collect()
 }
 
 /// Those without which nothing works.
-pub fn mandatory() -> Vec<Object> {
+pub(crate) fn mandatory() -> Vec<Object> {
     defaults().into_iter().filter(|object| MANDATORY.contains(&object.name())).collect()
 }
 

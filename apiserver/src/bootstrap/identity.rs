@@ -27,7 +27,7 @@ pub(super) struct Identity {
 }
 
 /// The name of the apiserver on a host, as in `apiserver-eqt…`.
-pub fn identity(host: &str) -> String {
+pub(crate) fn identity(host: &str) -> String {
     let mut hash = Sha256::new();
     for part in [host, "kube-apiserver"] {
         // Both with their lengths before them.

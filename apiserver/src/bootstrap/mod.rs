@@ -33,11 +33,10 @@ use crate::health::Done;
 use crate::objects::Objects;
 use ensure::{Place, ensure, object, present};
 
-pub use flow::{defaults, mandatory};
-pub use identity::identity;
-pub use service::{FirstAddress, first_address};
+pub(crate) use flow::{defaults, mandatory};
+pub(crate) use service::first_address;
 pub(crate) use trust::ReloadedCas;
-pub use trust::{RequestHeader, Trust};
+pub(crate) use trust::{RequestHeader, Trust};
 
 /// How often what expires is renewed.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -46,7 +45,7 @@ const RETRY_PAUSE_MIN: Duration = Duration::from_millis(100);
 
 /// What is made, by what the flags say.
 #[derive(Clone, Debug)]
-pub struct Config {
+pub(crate) struct Config {
     /// Where clients reach this apiserver.
     pub advertised: IpAddr,
     /// At which port.
@@ -65,7 +64,7 @@ pub struct Config {
 
 /// Where each check of `/readyz` hears that it is done.
 #[derive(Clone, Debug)]
-pub struct Hooks {
+pub(crate) struct Hooks {
     /// Namespaces, and all that lies in them.
     pub namespaces: Done,
     /// Priority classes.
@@ -76,7 +75,7 @@ pub struct Hooks {
 
 /// See above. A task: run it.
 #[derive(Debug)]
-pub struct Bootstrap {
+pub(crate) struct Bootstrap {
     config: Config,
     objects: Arc<dyn Objects>,
     client: Client,
@@ -92,7 +91,7 @@ const NAMES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-le
 
 impl Bootstrap {
     /// Makes all this through `objects`; `client` is for what is no object.
-    pub fn new(config: Config, objects: Arc<dyn Objects>, client: Client, hooks: Hooks) -> Bootstrap {
+    pub(crate) fn new(config: Config, objects: Arc<dyn Objects>, client: Client, hooks: Hooks) -> Bootstrap {
         Bootstrap { config, objects, client, hooks, cas: ReloadedCas::default() }
     }
 
@@ -102,7 +101,7 @@ impl Bootstrap {
     }
 
     /// Runs until `shutdown`, and then takes this apiserver off the list of endpoints.
-    pub async fn run(self, shutdown: CancellationToken) {
+    pub(crate) async fn run(self, shutdown: CancellationToken) {
         let mut presence = presence::Presence::new(&self.config, self.client.clone());
         let mut identity = identity::Identity::new();
         let (mut pace, mut next) = (Pace::default(), Instant::now());

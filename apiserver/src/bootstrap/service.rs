@@ -20,7 +20,7 @@ pub(super) const NAME: &str = "kubernetes";
 
 /// Why a range has no first address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FirstAddress {
+pub(crate) enum FirstAddress {
     /// It is no range.
     #[error("{0:?} is not a CIDR such as 10.96.0.0/12")]
     Unreadable(String),
@@ -33,7 +33,7 @@ pub enum FirstAddress {
 ///
 /// # Errors
 /// [`FirstAddress`]
-pub fn first_address(range: &str) -> Result<IpAddr, FirstAddress> {
+pub(crate) fn first_address(range: &str) -> Result<IpAddr, FirstAddress> {
     let unreadable = || FirstAddress::Unreadable(range.to_owned());
     let (address, bits) = range.split_once('/').ok_or_else(unreadable)?;
     let (address, bits): (IpAddr, u32) =

@@ -22,7 +22,7 @@ const SLACK: Duration = Duration::from_secs(300);
 
 /// Whom this apiserver trusts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Trust {
+pub(crate) struct Trust {
     /// CAs of clients, in PEM; empty for none.
     pub client_ca: String,
     /// How a front proxy says who asks; `None` if none is trusted.
@@ -31,7 +31,7 @@ pub struct Trust {
 
 /// A front proxy's ways.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RequestHeader {
+pub(crate) struct RequestHeader {
     /// Its CAs, in PEM.
     pub ca: String,
     /// Names that its certificate may have; empty for all.

@@ -19,7 +19,7 @@ const HEADERS: &str =
 
 /// Who may; nobody by default.
 #[derive(Clone, Debug, Default)]
-pub struct Cors(Vec<Regex>);
+pub(crate) struct Cors(Vec<Regex>);
 
 /// An expression that is none, or that would let strangers in.
 #[derive(Debug, thiserror::Error)]
@@ -39,7 +39,7 @@ impl Cors {
     ///
     /// # Errors
     /// [`BadOrigin`]
-    pub fn new(expressions: &[String]) -> Result<Cors, BadOrigin> {
+    pub(crate) fn new(expressions: &[String]) -> Result<Cors, BadOrigin> {
         let read = |text: &String| {
             let is_pinned = (text.contains('^') || text.contains("//")) && text.contains(['$', ':']);
             if is_pinned { Ok(Regex::new(text)?) } else { Err(BadOrigin::Loose(text.clone())) }

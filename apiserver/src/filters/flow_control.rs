@@ -64,7 +64,7 @@ impl Filter for Wait {
                 let leave = Leave(in_queue);
                 let deadline = call.started + self.longest.min(WAIT_MAX);
                 let timer = Phase::Queue.begin();
-                let (class, seat) = control.enter_as(urgency, &info, &user, deadline).await;
+                let (class, seat) = control.enter(urgency, &info, &user, deadline).await;
                 drop(timer);
                 drop(leave);
                 let waited = crate::timeline::step("flow control", begun);

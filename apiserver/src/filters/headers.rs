@@ -12,7 +12,7 @@ use super::{Filter, Next};
 
 /// See above.
 #[derive(Clone, Debug, Default)]
-pub struct Headers {
+pub(crate) struct Headers {
     /// The value of Strict-Transport-Security; `None` for no such header.
     pub strict_transport: Option<HeaderValue>,
     /// How often an HTTP/2 client is asked to connect anew: 0 never, at most 0.02 of its requests.

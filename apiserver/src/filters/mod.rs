@@ -48,26 +48,26 @@ use crate::lifecycle::Lifecycle;
 use crate::metrics::Metrics;
 use crate::request::Info;
 
-pub use cors::{BadOrigin, Cors};
-pub use headers::Headers;
+pub(crate) use cors::{BadOrigin, Cors};
+pub(crate) use headers::Headers;
 
 /// One thing that is looked after around the handler.
 #[async_trait]
-pub trait Filter: fmt::Debug + Send + Sync {
+pub(crate) trait Filter: fmt::Debug + Send + Sync {
     /// Answers the request, or lets the next do so.
     async fn pass(&self, request: Request<Body>, next: Next<'_>) -> Response<Body>;
 }
 
 /// The filters that are still to come, and the handler behind them.
 #[derive(Clone, Copy, Debug)]
-pub struct Next<'c> {
+pub(crate) struct Next<'c> {
     filters: &'c [Box<dyn Filter>],
     handler: &'c dyn Handler,
 }
 
 impl Next<'_> {
     /// Their answer.
-    pub async fn serve(self, request: Request<Body>) -> Response<Body> {
+    pub(crate) async fn serve(self, request: Request<Body>) -> Response<Body> {
         match self.filters.split_first() {
             Some((first, filters)) => first.pass(request, Next { filters, ..self }).await,
             None => self.handler.serve(request).await,
@@ -77,7 +77,7 @@ impl Next<'_> {
 
 /// What the chain is made from.
 #[derive(Clone, Debug)]
-pub struct Parts {
+pub(crate) struct Parts {
     /// Who asks.
     pub authenticator: Arc<dyn Authenticator>,
     /// For whom tokens must be; empty for anybody.
@@ -102,14 +102,14 @@ pub struct Parts {
 
 /// A handler with all filters around it.
 #[derive(Debug)]
-pub struct Chain {
+pub(crate) struct Chain {
     filters: Vec<Box<dyn Filter>>,
     handler: Arc<dyn Handler>,
 }
 
 impl Chain {
     /// Around `handler`.
-    pub fn new(parts: Parts, handler: Arc<dyn Handler>) -> Chain {
+    pub(crate) fn new(parts: Parts, handler: Arc<dyn Handler>) -> Chain {
         let Parts { authenticator, audiences, authorizer, auditor, admission, .. } = parts;
         let (lifecycle, metrics) = (parts.lifecycle, parts.metrics);
         let filters: Vec<Box<dyn Filter>> = vec![

@@ -24,7 +24,7 @@ const PERIOD: Duration = Duration::from_secs(10);
 
 /// See above. A task: run it.
 #[derive(Debug)]
-pub struct Feed {
+pub(crate) struct Feed {
     control: Arc<FlowControl>,
     objects: Arc<dyn Objects>,
     /// Stand in for what is mandatory and missing.
@@ -35,12 +35,12 @@ pub struct Feed {
 
 impl Feed {
     /// Feeds `control`.
-    pub fn new(control: Arc<FlowControl>, objects: Arc<dyn Objects>, mandatory: Vec<Object>) -> Feed {
+    pub(crate) fn new(control: Arc<FlowControl>, objects: Arc<dyn Objects>, mandatory: Vec<Object>) -> Feed {
         Feed { control, objects, mandatory, schemas: Known::new(), levels: Known::new() }
     }
 
     /// Runs until `shutdown`.
-    pub async fn run(mut self, shutdown: CancellationToken) {
+    pub(crate) async fn run(mut self, shutdown: CancellationToken) {
         let (mut schemas, mut levels) = (self.objects.follow(&SCHEMAS), self.objects.follow(&LEVELS));
         let mut period = tokio::time::interval(PERIOD);
         period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

@@ -94,7 +94,7 @@ async fn a_flood_is_refused_and_its_neighbour_never() {
                 async move {
                     tokio::time::sleep(Duration::from_secs(10) * number / count).await;
                     let deadline = Instant::now() + Duration::from_secs(15);
-                    let seat = control.enter(&info, &user, deadline).await.1;
+                    let seat = control.enter(Urgency::of(&info, &user), &info, &user, deadline).await.1;
                     tokio::time::sleep(if seat.is_ok() { WORK } else { Duration::ZERO }).await;
                     seat.is_ok()
                 }
@@ -114,17 +114,17 @@ async fn who_waits_too_long_or_gives_up_takes_no_seat_with_it() {
     let control = control(1);
     let (info, user) = (info(&Method::GET, "/api/v1/pods"), user("joe", &["system:authenticated"]));
     let soon = || Instant::now() + Duration::from_secs(5);
-    let seat = control.enter(&info, &user, soon()).await.1.unwrap();
-    assert_eq!(control.enter(&info, &user, soon()).await.1.unwrap_err(), Refused::NoTime);
+    let seat = control.enter(Urgency::of(&info, &user), &info, &user, soon()).await.1.unwrap();
+    assert_eq!(control.enter(Urgency::of(&info, &user), &info, &user, soon()).await.1.unwrap_err(), Refused::NoTime);
     {
-        let mut waiting = Box::pin(control.enter(&info, &user, soon()));
+        let mut waiting = Box::pin(control.enter(Urgency::of(&info, &user), &info, &user, soon()));
         assert!(futures::poll!(waiting.as_mut()).is_pending());
     }
-    let mut told_and_gone = Box::pin(control.enter(&info, &user, soon()));
+    let mut told_and_gone = Box::pin(control.enter(Urgency::of(&info, &user), &info, &user, soon()));
     assert!(futures::poll!(told_and_gone.as_mut()).is_pending());
     drop(seat);
     drop(told_and_gone);
-    assert!(control.enter(&info, &user, soon()).await.1.is_ok());
+    assert!(control.enter(Urgency::of(&info, &user), &info, &user, soon()).await.1.is_ok());
 }
 
 #[tokio::test(start_paused = true)]
@@ -132,8 +132,8 @@ async fn people_can_see_who_waits_and_where() {
     let control = control(1);
     let (info, user) = (info(&Method::GET, "/api/v1/namespaces/a/pods"), user("joe", &["system:authenticated"]));
     let soon = || Instant::now() + Duration::from_secs(5);
-    let _seat = control.enter(&info, &user, soon()).await.1.unwrap();
-    let mut waiting = Box::pin(control.enter(&info, &user, soon()));
+    let _seat = control.enter(Urgency::of(&info, &user), &info, &user, soon()).await.1.unwrap();
+    let mut waiting = Box::pin(control.enter(Urgency::of(&info, &user), &info, &user, soon()));
     assert!(futures::poll!(waiting.as_mut()).is_pending());
     let rows = |name: &str, details| {
         let text = control.dump(name, details).unwrap();

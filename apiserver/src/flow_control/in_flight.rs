@@ -11,7 +11,7 @@ use crate::request::Info;
 
 /// See above.
 #[derive(Debug, Default)]
-pub struct InFlight {
+pub(crate) struct InFlight {
     reads: Option<Arc<Semaphore>>,
     writes: Option<Arc<Semaphore>>,
 }
@@ -23,13 +23,13 @@ pub(crate) fn is_read(info: &Info) -> bool {
 
 impl InFlight {
     /// So many at a time; 0 is no limit.
-    pub fn new(reads: u32, writes: u32) -> InFlight {
+    pub(crate) fn new(reads: u32, writes: u32) -> InFlight {
         let limit = |count: u32| (count > 0).then(|| Arc::new(Semaphore::new(count as usize)));
         InFlight { reads: limit(reads), writes: limit(writes) }
     }
 
     /// Room for a request; `None` if there is none now. Masters always find some.
-    pub fn enter(&self, info: &Info, user: &User) -> Option<Option<OwnedSemaphorePermit>> {
+    pub(crate) fn enter(&self, info: &Info, user: &User) -> Option<Option<OwnedSemaphorePermit>> {
         let Some(limit) = (if is_read(info) { &self.reads } else { &self.writes }) else { return Some(None) };
         match Arc::clone(limit).try_acquire_owned() {
             Ok(permit) => Some(Some(permit)),

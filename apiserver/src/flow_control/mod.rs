@@ -41,16 +41,16 @@ use pacer::{Pacer, QueueLimits};
 use schema::Schema;
 use seat::{Caller, Hall};
 
-pub use feed::Feed;
-pub use in_flight::InFlight;
+pub(crate) use feed::Feed;
+pub(crate) use in_flight::InFlight;
 pub(crate) use in_flight::is_read;
-pub use seat::{Refused, Seat};
+pub(crate) use seat::{Refused, Seat};
 pub(crate) use urgency::Urgency;
-pub use width::{Sizes, Stored};
+pub(crate) use width::{Sizes, Stored};
 
 /// How many requests are let through at a time.
 #[derive(Clone, Debug)]
-pub enum Admission {
+pub(crate) enum Admission {
     /// By priority and fairness.
     Fair(Arc<FlowControl>),
     /// By their number alone.
@@ -78,7 +78,7 @@ struct Config {
 
 /// What a request is taken for, as its answer's headers say.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Class {
+pub(crate) struct Class {
     /// The uid of the FlowSchema.
     pub schema_uid: String,
     /// The uid of the PriorityLevelConfiguration.
@@ -87,7 +87,7 @@ pub struct Class {
 
 /// See above.
 #[derive(Debug)]
-pub struct FlowControl {
+pub(crate) struct FlowControl {
     /// Seats of the whole server.
     total: u32,
     config: RwLock<Arc<Config>>,
@@ -107,7 +107,7 @@ const PACED_WAITING_MAX: usize = 10_000;
 impl FlowControl {
     /// Configured by `defaults`, FlowSchemas and PriorityLevelConfigurations, until [`Feed`] has read what is stored.
     /// Mandatory objects among them also stand in for those that are missing later.
-    pub fn new(total: u32, defaults: &[Object], sizes: Arc<dyn Sizes>, metrics: metrics::Flow) -> FlowControl {
+    pub(crate) fn new(total: u32, defaults: &[Object], sizes: Arc<dyn Sizes>, metrics: metrics::Flow) -> FlowControl {
         let control = FlowControl { total: total.max(1), config: RwLock::default(), sizes, metrics };
         control.set(defaults.iter());
         control
@@ -181,12 +181,7 @@ impl FlowControl {
     ///
     /// # Cancel safety
     /// Dropped, it leaves its queue.
-    pub async fn enter(&self, info: &Info, user: &User, deadline: Instant) -> (Class, Result<Seat, Refused>) {
-        self.enter_as(Urgency::of(info, user), info, user, deadline).await
-    }
-
-    /// Like [`FlowControl::enter`], for a caller that has seen the request's body.
-    pub(crate) async fn enter_as(
+    pub(crate) async fn enter(
         &self,
         urgency: Urgency,
         info: &Info,

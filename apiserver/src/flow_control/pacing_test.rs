@@ -43,7 +43,8 @@ impl Workloads {
 
     async fn post(&self, account: &str, url: &str, wait: Duration) -> Result<Seat, Refused> {
         let user = user(&format!("system:serviceaccount:a:{account}"), &["system:serviceaccounts"]);
-        self.0.enter(&info(&Method::POST, url), &user, Instant::now() + wait).await.1
+        let info = info(&Method::POST, url);
+        self.0.enter(Urgency::of(&info, &user), &info, &user, Instant::now() + wait).await.1
     }
 
     /// Starts writers that never pause, and returns them with their settled writes per second.

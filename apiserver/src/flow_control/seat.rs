@@ -18,7 +18,7 @@ use crate::request::Info;
 
 /// Why a request is not served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub(crate) enum Refused {
     /// No seat, and no queue with room.
     #[error("{0}")]
     NoRoom(&'static str),
@@ -32,7 +32,7 @@ pub enum Refused {
 
 /// The seats of a request; given back when dropped.
 #[derive(Debug)]
-pub struct Seat {
+pub(crate) struct Seat {
     hall: Arc<Hall>,
     ticket: Ticket,
     counts: Arc<Counts>,

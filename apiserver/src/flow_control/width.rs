@@ -16,7 +16,7 @@ const SEATS_MAX: u32 = 100;
 
 /// How much is stored of a resource.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stored {
+pub(crate) struct Stored {
     /// Objects.
     pub objects: u64,
     /// Bytes of all of them.
@@ -24,7 +24,7 @@ pub struct Stored {
 }
 
 /// Knows how much is stored.
-pub trait Sizes: fmt::Debug + Send + Sync {
+pub(crate) trait Sizes: fmt::Debug + Send + Sync {
     /// Of the resource that a request is about; `None` if nobody has asked for it yet.
     fn stored(&self, info: &Info) -> Option<Stored>;
 }

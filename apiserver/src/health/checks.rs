@@ -18,7 +18,7 @@ use crate::storage::encryption::Encryption;
 
 /// Is always well: that it answers is the test.
 #[derive(Clone, Copy, Debug)]
-pub struct Fine(pub &'static str);
+pub(crate) struct Fine(pub &'static str);
 
 #[async_trait]
 impl Check for Fine {
@@ -33,7 +33,7 @@ impl Check for Fine {
 
 /// Fails when the process is about to end.
 #[derive(Clone, Debug)]
-pub struct Stopping(pub CancellationToken);
+pub(crate) struct Stopping(pub CancellationToken);
 
 #[async_trait]
 impl Check for Stopping {
@@ -48,7 +48,7 @@ impl Check for Stopping {
 
 /// Fails when a key management service is not well that objects are sealed with.
 #[derive(Clone, Debug)]
-pub struct Keys(pub Arc<Encryption>);
+pub(crate) struct Keys(pub Arc<Encryption>);
 
 #[async_trait]
 impl Check for Keys {
@@ -63,14 +63,14 @@ impl Check for Keys {
 
 /// Something that has to be done once after the start.
 #[derive(Debug)]
-pub struct Hook {
+pub(crate) struct Hook {
     name: &'static str,
     is_done: Arc<AtomicBool>,
 }
 
 impl Hook {
     /// A check that fails until it is told.
-    pub fn new(name: &'static str) -> (Hook, Done) {
+    pub(crate) fn new(name: &'static str) -> (Hook, Done) {
         let is_done = Arc::new(AtomicBool::new(false));
         (Hook { name, is_done: Arc::clone(&is_done) }, Done::new(is_done))
     }
@@ -89,7 +89,7 @@ impl Check for Hook {
 
 /// Whether another component of this machine says that it is well, whoever it proves to be.
 #[derive(Debug)]
-pub struct Component {
+pub(crate) struct Component {
     name: &'static str,
     url: String,
     remote: Remote,
@@ -100,7 +100,7 @@ impl Component {
     ///
     /// # Errors
     /// That TLS cannot be set up.
-    pub fn new(name: &'static str, port: u16) -> Result<Component, remote::Error> {
+    pub(crate) fn new(name: &'static str, port: u16) -> Result<Component, remote::Error> {
         Ok(Component { name, url: format!("https://127.0.0.1:{port}/healthz"), remote: Remote::credulous(None)? })
     }
 }
@@ -127,7 +127,7 @@ impl Check for Component {
 
 /// Whether the store answers a read.
 #[derive(Debug)]
-pub struct Etcd {
+pub(crate) struct Etcd {
     name: &'static str,
     client: Client,
     key: String,
@@ -136,7 +136,7 @@ pub struct Etcd {
 
 impl Etcd {
     /// Under this name, within this time; reads a key below `prefix` that nobody writes.
-    pub fn new(name: &'static str, client: Client, prefix: &str, timeout: Duration) -> Etcd {
+    pub(crate) fn new(name: &'static str, client: Client, prefix: &str, timeout: Duration) -> Etcd {
         Etcd { name, client, key: format!("{prefix}/health"), timeout }
     }
 }

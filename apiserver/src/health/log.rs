@@ -17,7 +17,7 @@ const FLUSHED_WITHIN: Duration = Duration::from_secs(10);
 
 /// Asks whether the log's output moves.
 #[derive(Debug)]
-pub struct Log {
+pub(crate) struct Log {
     flush: fn() -> io::Result<()>,
     within: Duration,
     /// Held by the thread that flushes.

@@ -23,17 +23,18 @@ use prometheus::{IntCounterVec, IntGaugeVec, Opts, Registry};
 
 use crate::discovery::Version;
 
-pub use fairlead_apiserver_base::metrics::{Access, Admission, Aggregation, Audit, Flow, Keys, Requests, Storage};
-pub use fairlead_metrics::{Family, Labelled, Words};
-pub use reloads::Reloads;
-pub use request::Labels;
-pub use scrape::Scrape;
-pub use served::{Ended, Served};
-pub use show::show;
+pub(crate) use fairlead_apiserver_base::metrics::{
+    Access, Admission, Aggregation, Audit, Flow, Keys, Requests, Storage,
+};
+pub(crate) use reloads::Reloads;
+pub(crate) use request::Labels;
+pub(crate) use scrape::Scrape;
+pub(crate) use served::{Ended, Served};
+pub(crate) use show::show;
 
 /// All families. Clones share them.
 #[derive(Clone, Debug)]
-pub struct Metrics {
+pub(crate) struct Metrics {
     /// Requests, as they end.
     pub served: Arc<Served>,
     /// Requests, their answers and watches.
@@ -71,7 +72,7 @@ impl Metrics {
     ///
     /// # Errors
     /// When the registry has one of them.
-    pub fn new(registry: &Registry) -> Result<Metrics, prometheus::Error> {
+    pub(crate) fn new(registry: &Registry) -> Result<Metrics, prometheus::Error> {
         let (requests, slis) = (Requests::register(registry)?, Registry::new());
         built(registry)?;
         let (checks, last) = (["name", "type", "status"], ["name", "type"]);

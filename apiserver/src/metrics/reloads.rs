@@ -10,7 +10,7 @@ use crate::registry::world::{Real, World as _};
 
 /// Families of one file.
 #[derive(Clone, Debug)]
-pub struct Reloads {
+pub(crate) struct Reloads {
     /// Reloads, by status: `success` or `failure`.
     pub total: IntCounterVec,
     last: IntGaugeVec,
@@ -28,7 +28,7 @@ impl Reloads {
     }
 
     /// One more, now.
-    pub fn count(&self, is_success: bool) {
+    pub(crate) fn count(&self, is_success: bool) {
         let status = if is_success { "success" } else { "failure" };
         self.total.with_label_values(&[status]).inc();
         self.last.with_label_values(&[status]).set(Real.now().seconds);

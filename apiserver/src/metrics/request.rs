@@ -12,7 +12,7 @@ use crate::request::{Info, is_set, parameters};
 /// The labels of a request, in the order verb, dry run, group, version, resource, subresource, scope. They are read off the
 /// request itself, so that nothing is copied to count it.
 #[derive(Clone, Debug)]
-pub struct Labels {
+pub(crate) struct Labels {
     /// `GET`, `LIST`, `WATCH`, `APPLY`, `CONNECT`, …
     pub verb: &'static str,
     /// `All`, `invalid`, or nothing.
@@ -46,7 +46,7 @@ const PATHS: [&str; 10] = [
 
 impl Labels {
     /// Of a request; `content_type` is the request's own.
-    pub fn of(method: &Method, info: &Arc<Info>, content_type: &str) -> Labels {
+    pub(crate) fn of(method: &Method, info: &Arc<Info>, content_type: &str) -> Labels {
         let path = PATHS.into_iter().find(|path| !info.is_resource && *path == info.path);
         Labels {
             verb: verb(method, info, content_type),
@@ -58,7 +58,7 @@ impl Labels {
     }
 
     /// Keeps no word of the client's.
-    pub fn forget(&mut self) {
+    pub(crate) fn forget(&mut self) {
         (self.path, self.of) = ("", None);
     }
 
@@ -74,7 +74,7 @@ impl Labels {
     }
 
     /// Group, version, resource and subresource.
-    pub fn resource(&self) -> [&str; 4] {
+    pub(crate) fn resource(&self) -> [&str; 4] {
         match &self.of {
             Some(info) => [&info.group, &info.version, &info.resource, &info.subresource],
             None => ["", "", "", self.path],
@@ -82,19 +82,19 @@ impl Labels {
     }
 
     /// Without dry run, with the component: what most families take.
-    pub fn about(&self) -> [&str; 7] {
+    pub(crate) fn about(&self) -> [&str; 7] {
         let [group, version, resource, subresource] = self.resource();
         [self.verb, group, version, resource, subresource, self.scope, COMPONENT]
     }
 
     /// Without dry run, with a status behind.
-    pub fn ended<'l>(&'l self, code: &'l str) -> [&'l str; 8] {
+    pub(crate) fn ended<'l>(&'l self, code: &'l str) -> [&'l str; 8] {
         let [verb, group, version, resource, subresource, scope, component] = self.about();
         [verb, group, version, resource, subresource, scope, component, code]
     }
 
     /// With dry run.
-    pub fn all(&self) -> [&str; 8] {
+    pub(crate) fn all(&self) -> [&str; 8] {
         let [verb, group, version, resource, subresource, scope, component] = self.about();
         [verb, self.dry_run, group, version, resource, subresource, scope, component]
     }

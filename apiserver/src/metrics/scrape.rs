@@ -29,7 +29,7 @@ const STORE: &str = "etcd-0";
 
 /// Everything that `/metrics` shows.
 #[derive(Debug)]
-pub struct Scrape {
+pub(crate) struct Scrape {
     /// What has been counted.
     pub registry: Registry,
     /// Whose objects and caches are told of.
@@ -40,7 +40,7 @@ pub struct Scrape {
 
 impl Scrape {
     /// The answer.
-    pub async fn show(&self) -> Response<Body> {
+    pub(crate) async fn show(&self) -> Response<Body> {
         let mut families = self.registry.gather();
         match self.look().await {
             Ok(found) => families.extend(found.gather()),

@@ -11,7 +11,7 @@ use super::{Labels, Requests};
 
 /// What a request came to.
 #[derive(Clone, Copy, Debug)]
-pub struct Ended {
+pub(crate) struct Ended {
     /// From its arrival to the end of its answer.
     pub took: Duration,
     /// The part of that in which it waited for a seat or for a webhook.
@@ -33,24 +33,24 @@ struct Kind {
 
 /// See above. There are as many kinds as the families have labels, which are bounded by what is served.
 #[derive(Debug)]
-pub struct Served {
+pub(crate) struct Served {
     families: Requests,
     kinds: RwLock<HashMap<(Labels, StatusCode), Arc<Kind>>>,
 }
 
 impl Served {
     /// Counts in these families.
-    pub fn new(families: Requests) -> Served {
+    pub(crate) fn new(families: Requests) -> Served {
         Served { families, kinds: RwLock::default() }
     }
 
     /// The families.
-    pub fn families(&self) -> &Requests {
+    pub(crate) fn families(&self) -> &Requests {
         &self.families
     }
 
     /// Counts one.
-    pub fn count(&self, labels: Labels, code: StatusCode, ended: Ended) {
+    pub(crate) fn count(&self, labels: Labels, code: StatusCode, ended: Ended) {
         let (key, seconds) = ((labels, code), ended.took.as_secs_f64());
         let known = self.kinds.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
         let kind = known.unwrap_or_else(|| self.look_up(&key));

@@ -7,7 +7,7 @@ use prometheus::proto::MetricFamily;
 use prometheus::{Encoder as _, TextEncoder};
 
 /// These families.
-pub fn show(families: &[MetricFamily]) -> Response<Body> {
+pub(crate) fn show(families: &[MetricFamily]) -> Response<Body> {
     let mut text = Vec::new();
     if let Err(error) = TextEncoder::new().encode(families, &mut text) {
         tracing::error!(error = %error, "failed to encode metrics");

@@ -303,15 +303,8 @@ impl Process {
         let running = self.tasks.start(&self.lifecycle.stopping);
         let draining = self.lifecycle.draining.clone();
         let outage = store_contact::outage(&*self.stores.backend());
-        let serving = server::serve_with_outage(
-            self.listener,
-            self.tls,
-            self.handler,
-            self.options,
-            self.metrics,
-            draining,
-            outage,
-        );
+        let serving =
+            server::serve(self.listener, self.tls, self.handler, self.options, self.metrics, draining, outage);
         let stopping = stop::follow(shutdown, self.shutdown_delay, &self.lifecycle, &self.left, &self.stores);
         tokio::join!(stopping, serving);
         running.end().await;

@@ -21,7 +21,7 @@ pub struct CannotBind {
 ///
 /// # Errors
 /// [`CannotBind`], above all when somebody else has the port.
-pub fn bind(address: IpAddr, port: u16, shares_port: bool) -> Result<TcpListener, CannotBind> {
+pub(crate) fn bind(address: IpAddr, port: u16, shares_port: bool) -> Result<TcpListener, CannotBind> {
     let wanted = SocketAddr::new(address, port);
     let bound = match address {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => {

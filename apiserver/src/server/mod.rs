@@ -15,7 +15,6 @@ mod listen;
 mod tls;
 mod unread;
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,12 +26,12 @@ use crate::handler::Handler;
 use crate::metrics::Metrics;
 
 pub(crate) use cutoff::SendLimit;
-pub use listen::{CannotBind, bind};
-pub use tls::{Error as TlsError, Pair, Tls, TlsOptions, Version};
+pub(crate) use listen::{CannotBind, bind};
+pub(crate) use tls::{Error as TlsError, Pair, Tls, TlsOptions, Version};
 
 /// Bounds of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Options {
+pub(crate) struct Options {
     /// Connections at a time; more wait in the kernel.
     pub connections_max: usize,
     /// Requests at a time on one HTTP/2 connection.
@@ -50,21 +49,11 @@ impl Default for Options {
 
 /// Answers all that comes on `listener` until `draining`, and then what is under way.
 ///
+/// When an `outage` ends the watches, it asks clients to connect again, so that a load balancer can lead them elsewhere.
+///
 /// # Cancel safety
 /// Dropped, it cuts all its connections.
-pub async fn serve(
-    listener: TcpListener,
-    tls: Tls,
-    handler: Arc<dyn Handler>,
-    options: Options,
-    metrics: Metrics,
-    draining: CancellationToken,
-) {
-    serve_with_outage(listener, tls, handler, options, metrics, draining, Stall::default()).await;
-}
-
-/// Like [`serve`]. When an `outage` ends the watches, it asks clients to connect again, so that a load balancer can lead them elsewhere.
-pub(crate) async fn serve_with_outage(
+pub(crate) async fn serve(
     listener: TcpListener,
     tls: Tls,
     handler: Arc<dyn Handler>,
@@ -75,9 +64,6 @@ pub(crate) async fn serve_with_outage(
 ) {
     connection::Serving::new(tls, handler, &options, metrics, draining, outage).run(listener, options).await;
 }
-
-/// Files of a certificate and its key.
-pub type Files = (PathBuf, PathBuf);
 
 #[cfg(test)]
 mod cutoff_test;

@@ -110,8 +110,7 @@ impl World {
         let (metrics, options) = (Metrics::new(&Registry::new()).unwrap(), Options::default());
         let serving = Arc::clone(&handler) as Arc<dyn Handler>;
         let outage = Stall::default();
-        let serving =
-            serve_with_outage(listener, tls.unwrap(), serving, options, metrics, draining.clone(), outage.clone());
+        let serving = serve(listener, tls.unwrap(), serving, options, metrics, draining.clone(), outage.clone());
         World { folder: place, address, handler, draining, outage, task: fairlead_task::spawn(serving) }
     }
 

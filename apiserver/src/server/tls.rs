@@ -46,7 +46,7 @@ pub enum Version {
 
 /// What TLS is made from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TlsOptions {
+pub(crate) struct TlsOptions {
     /// Shown to whoever asks for no name, or for an unknown one.
     pub pair: Pair,
     /// Shown to whoever asks for one of their hosts.
@@ -119,7 +119,7 @@ struct Loaded {
 
 /// Ready-made TLS. Clones share it.
 #[derive(Clone, Debug)]
-pub struct Tls {
+pub(crate) struct Tls {
     options: Arc<TlsOptions>,
     loaded: Arc<Mutex<Loaded>>,
 }
@@ -129,7 +129,7 @@ impl Tls {
     ///
     /// # Errors
     /// [`Error`] says which part cannot be used.
-    pub fn new(options: TlsOptions) -> Result<Tls, Error> {
+    pub(crate) fn new(options: TlsOptions) -> Result<Tls, Error> {
         // Before reading: a write in between is seen next time.
         let stamps = stamps(&options);
         let loaded = Loaded { config: Arc::new(build(&options)?), stamps, looked: Instant::now() };
