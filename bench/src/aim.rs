@@ -4,66 +4,9 @@
 //! apiserver are ratios to kube-apiserver. One
 //! that is missed stays as it is: `docs/performance.md` says why it is missed.
 
-use std::fmt;
+use fairlead_bench_report::{Bound, Ratio, Verdict};
 
-use serde::Serialize;
-
-use crate::ratio::Ratio;
 use crate::sample::Figure;
-
-/// A bound.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Bound {
-    /// The ratio is at least this.
-    AtLeast(f64),
-    /// The ratio is at most this.
-    AtMost(f64),
-    /// Our figure, whatever etcd's is, is at least this.
-    OursAtLeast(f64),
-    /// Our figure, whatever etcd's is, is at most this.
-    OursAtMost(f64),
-}
-
-impl Bound {
-    /// Whether it can be judged without another target.
-    pub fn is_ours_alone(self) -> bool {
-        matches!(self, Bound::OursAtLeast(_) | Bound::OursAtMost(_))
-    }
-}
-
-impl fmt::Display for Bound {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Bound::AtLeast(bound) => write!(f, "≥ {bound} ×"),
-            Bound::AtMost(bound) => write!(f, "≤ {bound} ×"),
-            Bound::OursAtLeast(bound) => write!(f, "≥ {bound}"),
-            Bound::OursAtMost(bound) => write!(f, "≤ {bound}"),
-        }
-    }
-}
-
-/// Whether an aim is reached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Verdict {
-    /// It is.
-    Met,
-    /// It is not.
-    Missed,
-    /// Nothing can be said: something was not measured, or a sample proves nothing.
-    Unknown,
-}
-
-impl fmt::Display for Verdict {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Verdict::Met => "met",
-            Verdict::Missed => "MISSED",
-            Verdict::Unknown => "unknown",
-        })
-    }
-}
 
 /// One aim.
 #[derive(Clone, Copy, Debug)]
@@ -79,14 +22,7 @@ pub struct Aim {
 impl Aim {
     /// Whether it is reached, by our median and its ratio to etcd's.
     pub fn verdict(&self, ours: Option<f64>, ratio: Option<Ratio>) -> Verdict {
-        let ratio = ratio.map(|ratio| ratio.of_medians);
-        let met = match self.bound {
-            Bound::AtLeast(bound) => ratio.map(|ratio| ratio >= bound),
-            Bound::AtMost(bound) => ratio.map(|ratio| ratio <= bound),
-            Bound::OursAtLeast(bound) => ours.map(|ours| ours >= bound),
-            Bound::OursAtMost(bound) => ours.map(|ours| ours <= bound),
-        };
-        met.map_or(Verdict::Unknown, |met| if met { Verdict::Met } else { Verdict::Missed })
+        self.bound.verdict(if self.bound.is_ours_alone() { ours } else { ratio.map(|ratio| ratio.of_medians) })
     }
 }
 

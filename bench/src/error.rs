@@ -9,7 +9,6 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A workload that could not be measured, or a run that could not be begun.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// A target's description cannot be read.
     #[error("invalid target {text:?}: {what}; expected fairlead, etcd, NAME=PATH, NAME=URL,URL@PID,PID or kube=PATH")]

@@ -4,7 +4,7 @@
 //! Options ─▶ run: for each workload, for each repetition, for each target in turn ─▶ Sample ─▶ Report: medians, ratios, aims
 //! ```
 //! [`target`] is whom: a program whose members are started on loopback, or members that run already. [`workload`] has what is
-//! asked by name, over plain tonic clients; [`latency`], [`sample`] and [`ratio`] count; [`aim`] holds what Fairlead promises
+//! asked by name, over plain tonic clients; [`latency`] and [`sample`] count; [`aim`] holds what Fairlead promises
 //! beside etcd; [`report`] shows it as text, Markdown or JSON. `fairlead bench` is its command line. [`kube`] does the same one floor
 //! up: our apiserver beside a real one.
 //!
@@ -15,17 +15,14 @@
 
 pub mod aim;
 mod closed_loop;
-#[doc(hidden)]
 pub mod command;
 mod connect;
 mod error;
 pub mod kube;
-#[doc(hidden)]
 pub mod large;
 pub mod latency;
 mod pages;
 mod pods;
-pub mod ratio;
 pub mod report;
 pub mod run;
 pub mod sample;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 /// The part of operations that may fail before a sample proves nothing.
-pub const ERRORS_PART_MAX: f64 = 0.001;
+pub(crate) const ERRORS_PART_MAX: f64 = 0.001;
 
 /// What is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

@@ -96,7 +96,7 @@ impl Target {
     }
 
     /// Whether it is an apiserver, and no store.
-    pub fn is_apiserver(&self) -> bool {
+    pub(crate) fn is_apiserver(&self) -> bool {
         matches!(self, Target::Apiserver(_))
     }
 }

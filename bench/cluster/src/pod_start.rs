@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use fairlead_bench_common::control_plane::until;
 use fairlead_bench_common::error::{During as _, Error, Result, require};
 use fairlead_bench_common::program::Program;
-use fairlead_bench_common::report::median;
 use fairlead_bench_common::sandbox::Sandbox;
+use fairlead_bench_report::median;
 use fairlead_client::rest::{Client, ListOptions};
 use fairlead_typed::core_v1::{ConfigMap, Node, Pod};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fairlead_bench_common::report::{Machine, Target, median};
+use fairlead_bench_report::{Bound, Machine, Ratio, Verdict, median};
 use serde::Serialize;
 
 use crate::workload::Workload;
@@ -40,59 +40,25 @@ pub(crate) enum Sample {
     Invalid(String),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Verdict {
-    Met,
-    Missed,
-    Unknown,
-}
-
-impl Verdict {
-    fn new(target: Target, ratio: Option<Ratio>) -> Verdict {
-        match ratio {
-            Some(ratio) if target.is_met(ratio.of_medians) => Verdict::Met,
-            Some(_) => Verdict::Missed,
-            None => Verdict::Unknown,
-        }
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub(crate) struct Ratio {
-    pub(crate) of_medians: f64,
-    /// The extremes among single repetitions.
-    pub(crate) least: f64,
-    pub(crate) most: f64,
-}
-
-impl Ratio {
-    fn new(ours: &[f64], upstream: &[f64]) -> Option<Ratio> {
-        let singles = || ours.iter().zip(upstream).map(|(ours, upstream)| ours / upstream);
-        let (least, most) = (singles().reduce(f64::min)?, singles().reduce(f64::max)?);
-        singles().all(f64::is_finite).then_some(Ratio { of_medians: median(ours)? / median(upstream)?, least, most })
-    }
-}
-
 #[derive(Debug, Serialize)]
 pub(crate) struct Row {
     pub(crate) figure: Figure,
     /// In the order of [`SIDES`]. A side with an invalid sample has none.
     pub(crate) medians: [Option<f64>; 2],
     pub(crate) ratio: Option<Ratio>,
-    pub(crate) target: Option<(Target, Verdict)>,
+    pub(crate) target: Option<(Bound, Verdict)>,
 }
 
 impl Row {
-    fn new(figure: Figure, target: Option<Target>, samples: &[Vec<Sample>; 2]) -> Row {
+    fn new(figure: Figure, target: Option<Bound>, samples: &[Vec<Sample>; 2]) -> Row {
         let value = |sample: &Sample| match sample {
             Sample::Valid(figures) => figures.get(&figure).copied().filter(|value| value.is_finite()),
             Sample::Invalid(_) => None,
         };
         let values =
             samples.each_ref().map(|side| side.iter().map(value).collect::<Option<Vec<_>>>().unwrap_or_default());
-        let ratio = Ratio::new(&values[0], &values[1]);
-        let target = target.map(|target| (target, Verdict::new(target, ratio)));
+        let ratio = Ratio::of(&values[0], &values[1]).filter(|_| !values[1].contains(&0.0));
+        let target = target.map(|target| (target, target.verdict(ratio.map(|ratio| ratio.of_medians))));
         Row { figure, medians: values.map(|side| median(&side)), ratio, target }
     }
 }
@@ -148,7 +114,7 @@ impl Report {
 mod tests {
     use super::*;
 
-    fn row(target: Target, ours: &[Option<f64>], upstream: &[Option<f64>]) -> (Row, Verdict) {
+    fn row(target: Bound, ours: &[Option<f64>], upstream: &[Option<f64>]) -> (Row, Verdict) {
         let sample = |value: &Option<f64>| match value {
             Some(value) => Sample::Valid(Figures::from([(Figure::Millis, *value)])),
             None => Sample::Invalid("timed out".to_owned()),
@@ -161,27 +127,27 @@ mod tests {
 
     #[test]
     fn the_ratio_is_ours_to_upstreams() {
-        let (row, _) = row(Target::AtMost(1.0), &[1.0, 2.0, 6.0].map(Some), &[8.0, 4.0, 8.0].map(Some));
+        let (row, _) = row(Bound::AtMost(1.0), &[1.0, 2.0, 6.0].map(Some), &[8.0, 4.0, 8.0].map(Some));
         assert_eq!(row.ratio, Some(Ratio { of_medians: 0.25, least: 0.125, most: 0.75 }));
     }
 
     #[test]
     fn a_target_is_met_up_to_its_bound() {
         let verdict = |target, ours| row(target, &[Some(ours)], &[Some(100.0)]).1;
-        assert_eq!([25.0, 25.1].map(|ours| verdict(Target::AtMost(0.25), ours)), [Verdict::Met, Verdict::Missed]);
-        assert_eq!([300.0, 299.0].map(|ours| verdict(Target::AtLeast(3.0), ours)), [Verdict::Met, Verdict::Missed]);
+        assert_eq!([25.0, 25.1].map(|ours| verdict(Bound::AtMost(0.25), ours)), [Verdict::Met, Verdict::Missed]);
+        assert_eq!([300.0, 299.0].map(|ours| verdict(Bound::AtLeast(3.0), ours)), [Verdict::Met, Verdict::Missed]);
     }
 
     #[test]
     fn one_invalid_sample_leaves_no_ratio() {
-        let (row, verdict) = row(Target::AtMost(1.0), &[Some(1.0), Some(1.0)], &[Some(9.0), None]);
+        let (row, verdict) = row(Bound::AtMost(1.0), &[Some(1.0), Some(1.0)], &[Some(9.0), None]);
         assert_eq!((row.medians, row.ratio, verdict), ([Some(1.0), None], None, Verdict::Unknown));
     }
 
     #[test]
     fn nothing_is_divided_by_zero() {
         for ours in [0.0, 1.0] {
-            assert_eq!(row(Target::AtLeast(3.0), &[Some(ours)], &[Some(0.0)]).1, Verdict::Unknown);
+            assert_eq!(row(Bound::AtLeast(3.0), &[Some(ours)], &[Some(0.0)]).1, Verdict::Unknown);
         }
     }
 }

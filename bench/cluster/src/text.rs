@@ -1,6 +1,8 @@
 //! The report as aligned text and as Markdown.
 
-use crate::report::{Figure, Measured, Report, Row, SIDES, Verdict};
+use fairlead_bench_report::text::{self, aligned, markdown_rows, number};
+
+use crate::report::{Figure, Measured, Report, Row, SIDES};
 
 const COLUMNS: [&str; 6] = ["figure", SIDES[0], SIDES[1], "ratio", "spread", "target"];
 
@@ -21,17 +23,9 @@ pub(crate) fn heading(report: &Report) -> String {
 }
 
 pub(crate) fn workload(measured: &Measured) -> String {
-    let lines: Vec<_> = [COLUMNS.map(str::to_owned)].into_iter().chain(measured.rows.iter().map(cells)).collect();
-    let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or_default();
-    let mut text = format!("{}: {}\n", measured.workload, measured.description);
-    for line in &lines {
-        let pad = |(column, cell): (usize, &String)| match column {
-            1..=4 => format!("  {cell:>0$}", width(column)),
-            _ => format!("  {cell:<0$}", width(column)),
-        };
-        text += line.iter().enumerate().map(pad).collect::<String>().trim_end();
-        text.push('\n');
-    }
+    let lines: Vec<_> =
+        [COLUMNS.map(str::to_owned).to_vec()].into_iter().chain(measured.rows.iter().map(cells)).collect();
+    let mut text = format!("{}: {}\n{}", measured.workload, measured.description, aligned(&lines));
     text.extend(measured.invalid().map(|(side, reason)| format!("  {side}: INVALID: {reason}\n")));
     text
 }
@@ -41,10 +35,7 @@ pub(crate) fn markdown(report: &Report) -> String {
         format!("{}\n| workload | {} |\n|---|---|---:|---:|---:|---:|---|\n", heading(report), COLUMNS.join(" | "));
     let mut notes = String::new();
     for measured in &report.measured {
-        for (index, row) in measured.rows.iter().enumerate() {
-            let name = if index == 0 { measured.workload } else { "" };
-            text += &format!("| {name} | {} |\n", cells(row).join(" | "));
-        }
+        text += &markdown_rows(measured.workload, measured.rows.iter().map(cells));
         notes += &format!("- {}: {}\n", measured.workload, measured.description);
         notes.extend(measured.invalid().map(|(side, reason)| format!("  - {side}: INVALID: {reason}\n")));
     }
@@ -52,27 +43,20 @@ pub(crate) fn markdown(report: &Report) -> String {
 }
 
 pub(crate) fn tally(report: &Report) -> String {
-    let verdicts = || report.measured.iter().flat_map(|measured| &measured.rows).filter_map(|row| Some(row.target?.1));
-    let count = |wanted| verdicts().filter(|verdict| *verdict == wanted).count();
-    let [met, missed, unknown] = [Verdict::Met, Verdict::Missed, Verdict::Unknown].map(count);
-    format!("{met} of {} targets met, {missed} missed, {unknown} unknown", verdicts().count())
+    text::tally(
+        "targets",
+        report.measured.iter().flat_map(|measured| &measured.rows).filter_map(|row| Some(row.target?.1)),
+    )
 }
 
-fn cells(row: &Row) -> [String; 6] {
+fn cells(row: &Row) -> Vec<String> {
     let [ours, upstream] = row.medians.map(|median| median.map_or_else(|| "invalid".to_owned(), number));
     let ratio = row.ratio.map(|ratio| number(ratio.of_medians));
     let spread = row.ratio.filter(|ratio| ratio.least < ratio.most);
     let spread = spread.map(|ratio| format!("{} to {}", number(ratio.least), number(ratio.most)));
-    let target = row.target.map(|(target, verdict)| {
-        let verdict = match verdict {
-            Verdict::Met => "met",
-            Verdict::Missed => "MISSED",
-            Verdict::Unknown => "unknown",
-        };
-        format!("{target} {verdict}")
-    });
+    let target = row.target.map(|(target, verdict)| format!("{target} {verdict}"));
     let [ratio, spread, target] = [ratio, spread, target].map(Option::unwrap_or_default);
-    [label(row.figure).to_owned(), ours, upstream, ratio, spread, target]
+    vec![label(row.figure).to_owned(), ours, upstream, ratio, spread, target]
 }
 
 fn label(figure: Figure) -> &'static str {
@@ -89,18 +73,6 @@ fn label(figure: Figure) -> &'static str {
         Figure::Millis => "ms",
         Figure::SlowestMillis => "slowest ms",
     }
-}
-
-/// Three significant digits, at most three decimals, and thousands in groups.
-pub(crate) fn number(value: f64) -> String {
-    let decimals = [100.0, 10.0, 1.0].into_iter().filter(|limit| value < *limit).count();
-    let mut text = format!("{value:.decimals$}");
-    if decimals == 0 {
-        for position in (1..text.len()).rev().skip(2).step_by(3) {
-            text.insert(position, ',');
-        }
-    }
-    text
 }
 
 #[cfg(test)]

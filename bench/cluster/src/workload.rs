@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use fairlead_bench_common::error::{Error, Result, require};
-use fairlead_bench_common::report::Target;
 use fairlead_bench_common::sandbox::Sandbox;
+use fairlead_bench_report::Bound;
+use fairlead_bench_report::text::number;
 
 use crate::objects::Placement;
 use crate::programs::{Programs, Side};
 use crate::report::{Figure, Figures, Sample};
-use crate::text::number;
 use crate::{deployment, one_node, pod_start, schedule};
 
 /// For one sandbox, from its first program to the last figure.
@@ -99,8 +99,8 @@ impl Workload {
     }
 
     /// The rows of the report, in order.
-    pub(crate) fn rows(self) -> &'static [(Figure, Option<Target>)] {
-        use Target::{AtLeast, AtMost};
+    pub(crate) fn rows(self) -> &'static [(Figure, Option<Bound>)] {
+        use Bound::{AtLeast, AtMost};
         match self {
             Workload::Schedule(_) => &[
                 (Figure::CpuPerPod, Some(AtMost(0.1))),

@@ -4,6 +4,5 @@ pub mod command;
 pub mod control_plane;
 pub mod error;
 pub mod program;
-pub mod report;
 pub mod sandbox;
 pub mod usage;

@@ -33,7 +33,6 @@ const LOG_LINE_CHARS_MAX: usize = 300;
 
 /// How a program is stopped at the end.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Stop {
     /// With SIGKILL.
     Kill,

@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use fairlead_bench_common::command::{self, FAILED, print, until_interrupted};
 use fairlead_bench_common::error::{Result, require};
 use fairlead_bench_common::program::{Program, fairlead_path};
-use fairlead_bench_common::report::Machine;
+use fairlead_bench_report::Machine;
 
 use sample::Side;
 

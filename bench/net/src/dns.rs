@@ -8,8 +8,8 @@ use std::fs;
 use std::net::SocketAddr;
 
 use fairlead_bench_common::program::Program;
-use fairlead_bench_common::report::Target;
 use fairlead_bench_common::sandbox::Stop;
+use fairlead_bench_report::Bound;
 use fairlead_client::controller::Context;
 use fairlead_client::typed::Api;
 use fairlead_dns::{Config, Server};
@@ -79,7 +79,7 @@ pub(crate) async fn measure(bench: &Bench<'_>) -> Result<Measured> {
             bench.sandbox.wait("waiting for both servers to know all Services", START_LIMIT, is_ready).await?;
         }
         let load = async |port| parse(&dnsperf(port, &["-l", &seconds]).await?);
-        compare(["queries/s", "CPU us per query"], Target::AtLeast(1.0), ("dnsmasq", &dnsmasq), PORTS, load).await
+        compare(["queries/s", "CPU us per query"], Bound::AtLeast(1.0), ("dnsmasq", &dnsmasq), PORTS, load).await
     };
     let context = Context::new(bench.client.clone(), Default::default());
     let server =

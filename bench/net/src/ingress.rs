@@ -4,9 +4,9 @@
 //! headers, and write no access log.
 
 use fairlead_bench_common::program::Program;
-use fairlead_bench_common::report::Target;
 use fairlead_bench_common::sandbox::Stop;
 use fairlead_bench_common::usage::Process;
+use fairlead_bench_report::Bound;
 use fairlead_client::controller::Context;
 use fairlead_client::typed::Api;
 use fairlead_typed::Kind as _;
@@ -96,7 +96,7 @@ pub(crate) async fn measure(bench: &Bench<'_>) -> Result<Measured> {
         let listens = async |port| TcpStream::connect((ip, port)).await.is_ok();
         let is_ready = async || listens(port).await && listens(front).await && listens(PORTS[0]).await;
         bench.sandbox.wait("waiting for the backend and both proxies to listen", START_LIMIT, is_ready).await?;
-        compare(["requests/s", "CPU us per request"], Target::AtLeast(0.8), ("nginx", &baseline), PORTS, load).await
+        compare(["requests/s", "CPU us per request"], Bound::AtLeast(0.8), ("nginx", &baseline), PORTS, load).await
     };
     let mut config = fairlead_ingress::Config::new("node");
     (config.http_port, config.workers) = (PORTS[0], 1);

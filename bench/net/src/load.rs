@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use fairlead_bench_common::report::Target;
 use fairlead_bench_common::usage::Process;
+use fairlead_bench_report::Bound;
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::Result;
@@ -44,7 +44,7 @@ fn own_cpu() -> Result<Duration> {
 /// The rows for the median rate and the median CPU time per response. `ports` are ours and the baseline's.
 pub(crate) async fn compare(
     figures: [&'static str; 2],
-    target: Target,
+    target: Bound,
     (name, baseline): (&'static str, &Process),
     ports: [u16; 2],
     load: impl AsyncFn(u16) -> Result<Load>,

@@ -1,6 +1,6 @@
 //! Figures, ratios and verdicts. The JSON report is these types.
 
-use fairlead_bench_common::report::{self, Machine, Target};
+use fairlead_bench_report::{Bound, Machine, Verdict};
 use serde::Serialize;
 
 #[derive(Debug, Serialize)]
@@ -12,7 +12,7 @@ pub(crate) struct Row {
     baseline_name: &'static str,
     baseline: f64,
     ratio: f64,
-    target: Option<Target>,
+    target: Option<Bound>,
     is_met: Option<bool>,
 }
 
@@ -21,11 +21,11 @@ impl Row {
         figure: &'static str,
         fairlead: f64,
         (baseline_name, baseline): (&'static str, f64),
-        target: impl Into<Option<Target>>,
+        target: impl Into<Option<Bound>>,
     ) -> Row {
         let (ratio, target) = (fairlead / baseline, target.into());
         // A figure of zero means that nothing was measured.
-        let is_met = target.map(|target| target.is_met(ratio) && ratio.is_normal());
+        let is_met = target.map(|target| target.verdict(Some(ratio)) == Verdict::Met && ratio.is_normal());
         Row { figure, fairlead, baseline_name, baseline, ratio, target, is_met }
     }
 }
@@ -73,7 +73,7 @@ impl Report {
 
 /// NaN if there are no values.
 pub(crate) fn median(values: Vec<f64>) -> f64 {
-    report::median(&values).unwrap_or(f64::NAN)
+    fairlead_bench_report::median(&values).unwrap_or(f64::NAN)
 }
 
 #[cfg(test)]
@@ -82,10 +82,10 @@ mod tests {
 
     #[test]
     fn target_is_met_up_to_its_bound_and_only_by_real_figures() {
-        let is_met = |(ours, baseline)| Row::new("CPU", ours, ("other", baseline), Target::AtMost(0.2)).is_met;
+        let is_met = |(ours, baseline)| Row::new("CPU", ours, ("other", baseline), Bound::AtMost(0.2)).is_met;
         let figures = [(20.0, 100.0), (20.1, 100.0), (0.0, 100.0), (1.0, 0.0), (median(Vec::new()), 1.0)];
         assert_eq!(figures.map(is_met), [true, false, false, false, false].map(Some));
-        let is_met = |baseline| Row::new("rate", 8.0, ("other", baseline), Target::AtLeast(0.8)).is_met;
+        let is_met = |baseline| Row::new("rate", 8.0, ("other", baseline), Bound::AtLeast(0.8)).is_met;
         assert_eq!([10.0, 10.1, 0.0].map(is_met), [true, false, false].map(Some));
         assert_eq!([median(vec![9.0, 1.0, 2.0]), median(vec![9.0, 1.0, 2.0, 4.0])], [2.0, 3.0]);
     }

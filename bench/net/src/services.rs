@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use fairlead_bench_common::control_plane::KUBECONFIG;
 use fairlead_bench_common::program::{Program, fairlead_path};
-use fairlead_bench_common::report::Target;
 use fairlead_bench_common::sandbox::{Sandbox, Stop};
 use fairlead_bench_common::usage::Process;
+use fairlead_bench_report::Bound;
 use fairlead_client::typed::Api;
 use fairlead_nft::lab::Namespace;
 use fairlead_typed::Kind as _;
@@ -98,9 +98,9 @@ pub(crate) async fn measure(bench: &Bench<'_>) -> Result<Measured> {
             args.services, args.endpoints, args.changes
         ),
         rows: vec![
-            Row::new("CPU ms, full sync", ours[0], ("kube-proxy", theirs[0]), Target::AtMost(0.2)),
-            Row::new("CPU ms, one change", ours[1], ("kube-proxy", theirs[1]), Target::AtMost(0.2)),
-            Row::new("median connect us", at_many, ("10 Services", at_few), Target::AtMost(1.2)),
+            Row::new("CPU ms, full sync", ours[0], ("kube-proxy", theirs[0]), Bound::AtMost(0.2)),
+            Row::new("CPU ms, one change", ours[1], ("kube-proxy", theirs[1]), Bound::AtMost(0.2)),
+            Row::new("median connect us", at_many, ("10 Services", at_few), Bound::AtMost(1.2)),
         ],
     })
 }

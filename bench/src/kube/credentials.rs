@@ -5,7 +5,7 @@
 use fairlead_apiserver::certificates::Folder;
 use fairlead_chaos_tests::cluster::process::{Cluster, Port};
 use fairlead_client::rest::{self, Source};
-use fairlead_client::tls::{Identity, Trust, client_config};
+use fairlead_tls::client::{Identity, Trust, client_config};
 use rustls::ClientConfig;
 
 use crate::Error;

@@ -3,12 +3,11 @@
 pub mod text;
 
 use std::collections::BTreeSet;
-use std::fs;
 
+use fairlead_bench_report::{Bound, Ratio, Verdict, median};
 use serde::Serialize;
 
-use crate::aim::{self, Bound, Verdict};
-use crate::ratio::{Ratio, median};
+use crate::aim;
 use crate::run::Options;
 use crate::sample::{Figure, Sample};
 use crate::target::Target;
@@ -89,18 +88,13 @@ pub struct Machine {
 impl Machine {
     /// This one, now.
     pub(crate) fn now() -> Machine {
-        let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default().trim().to_owned();
-        let cores = std::thread::available_parallelism().map_or(0, usize::from);
-        Machine { cores, kernel, load_before: load(), load_after: None }
+        let fairlead_bench_report::Machine { cores, kernel, load_average } = fairlead_bench_report::Machine::read();
+        Machine { cores, kernel, load_before: load_average, load_after: None }
     }
 
     pub(crate) fn ended(&mut self) {
-        self.load_after = load();
+        self.load_after = Machine::now().load_before;
     }
-}
-
-fn load() -> Option<f64> {
-    fs::read_to_string("/proc/loadavg").ok()?.split_whitespace().next()?.parse().ok()
 }
 
 /// All repetitions of one workload.

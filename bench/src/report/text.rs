@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use fairlead_bench_report::text::{self, aligned, markdown_rows};
+
 use super::{Measured, Report, Row};
 
 /// What a run was, in a few lines.
@@ -34,21 +36,7 @@ pub fn workload(measured: &Measured, targets: &[String]) -> String {
     head.extend(["ratio", "spread", "aim"].map(str::to_owned));
     let mut lines = vec![head];
     lines.extend(measured.rows.iter().map(|row| cells(row, measured)));
-    let widths: Vec<usize> = (0..lines[0].len())
-        .map(|column| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or_default())
-        .collect();
-    let mut text = format!("{}: {}\n", measured.workload, measured.about);
-    for line in &lines {
-        let mut shown = String::from(" ");
-        for (at, (cell, width)) in line.iter().zip(&widths).enumerate() {
-            let pad = " ".repeat(width - cell.chars().count());
-            // Words to the left, numbers to the right.
-            let words = at == 0 || at + 1 == line.len();
-            shown += &if words { format!(" {cell}{pad} ") } else { format!(" {pad}{cell} ") };
-        }
-        text += shown.trim_end();
-        text.push('\n');
-    }
+    let mut text = format!("{}: {}\n{}", measured.workload, measured.about, aligned(&lines));
     for (at, note) in measured.notes() {
         let name = targets.get(at).map_or("?", String::as_str);
         writeln!(text, "  {name}: {note}").expect("a string takes everything");
@@ -64,10 +52,7 @@ pub fn markdown(report: &Report) -> String {
     writeln!(text, "|---|---|{}---:|---:|---|", "---:|".repeat(targets.len())).expect("a string");
     let mut notes = String::new();
     for measured in &report.measured {
-        for (at, row) in measured.rows.iter().enumerate() {
-            let name = if at == 0 { measured.workload } else { "" };
-            writeln!(text, "| {name} | {} |", cells(row, measured).join(" | ")).expect("a string");
-        }
+        text += &markdown_rows(measured.workload, measured.rows.iter().map(|row| cells(row, measured)));
         for (at, note) in measured.notes() {
             writeln!(notes, "- {}, {}: {note}", measured.workload, targets[at]).expect("a string");
         }
@@ -77,12 +62,8 @@ pub fn markdown(report: &Report) -> String {
 
 /// How many aims are met, missed and unknown.
 pub fn tally(report: &Report) -> String {
-    use crate::aim::Verdict;
-    let verdicts = report.measured.iter().flat_map(|it| &it.rows).filter_map(|row| row.aim.map(|(_, verdict)| verdict));
-    let verdicts: Vec<Verdict> = verdicts.collect();
-    let count = |wanted| verdicts.iter().filter(|verdict| **verdict == wanted).count();
-    let (met, missed, unknown) = (count(Verdict::Met), count(Verdict::Missed), count(Verdict::Unknown));
-    format!("{met} of {} aims met, {missed} missed, {unknown} unknown\n", verdicts.len())
+    let verdicts = report.measured.iter().flat_map(|it| &it.rows).filter_map(|row| Some(row.aim?.1));
+    text::tally("aims", verdicts) + "\n"
 }
 
 /// Figure, medians, ratio, spread, aim.
@@ -96,25 +77,8 @@ fn cells(row: &Row, measured: &Measured) -> Vec<String> {
     cells
 }
 
-/// Three significant digits, or all digits before the point, in groups of three.
 fn number(value: f64) -> String {
-    let digits = match value.abs() {
-        0.0 => 0,
-        small if small < 1.0 => 3,
-        small if small < 10.0 => 2,
-        small if small < 100.0 => 1,
-        _ => 0,
-    };
-    let plain = format!("{value:.digits$}");
-    let (whole, rest) = plain.split_at(plain.find('.').unwrap_or(plain.len()));
-    let mut grouped = String::new();
-    for (at, digit) in whole.chars().enumerate() {
-        if at > 0 && (whole.len() - at).is_multiple_of(3) {
-            grouped.push(',');
-        }
-        grouped.push(digit);
-    }
-    grouped + rest
+    if value == 0.0 { "0".to_owned() } else { text::number(value) }
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fairlead_bench_report::median;
 use fairlead_chaos_tests::cluster::process::Member;
 use fairlead_proto::etcd::etcdserverpb as pb;
 use tokio::time::Instant;
@@ -11,7 +12,6 @@ use super::fill::key;
 use super::footprint::{SET, fill};
 use crate::Error;
 use crate::connect::{channel, kv};
-use crate::ratio::median;
 use crate::sample::{Figure, Sample};
 use crate::target::{Running, Target};
 

@@ -2,11 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use fairlead_bench_common::report::Machine;
+use fairlead_bench_report::Machine;
+use fairlead_bench_report::text::number;
 use serde::Serialize;
-
-use crate::text::number;
-
 /// The runs: small, small and full.
 pub(super) const SIDES: [&str; 3] = ["fairlead", "upstream", "fairlead"];
 pub(super) const READY: &str = "all pods Ready, s";

@@ -8,8 +8,8 @@ use fairlead_bench_common::control_plane::{ControlPlane, until};
 use fairlead_bench_common::error::{During as _, Result};
 use fairlead_bench_common::program::Program;
 use fairlead_bench_common::sandbox::{Sandbox, Stop};
-use fairlead_client::etcd::{self, kv};
 use fairlead_client::rest::Client;
+use fairlead_etcd_client::{self as etcd, kv};
 use rustix::process::Signal;
 
 const NAMES: [&str; 3] = ["n1", "n2", "n3"];

@@ -10,10 +10,10 @@ use fairlead_bench_common::control_plane::{connect, until};
 use fairlead_bench_common::error::{During as _, Error, Result, require};
 use fairlead_bench_common::program::Program;
 use fairlead_bench_common::sandbox::{Sandbox, Stop};
-use fairlead_client::etcd::{self, Identity, Tls};
 use fairlead_client::rest::{Client, ListOptions};
-use fairlead_client::tls::Trust;
 use fairlead_client::typed::Api;
+use fairlead_etcd_client::{self as etcd, Identity, Tls};
+use fairlead_tls::client::Trust;
 use fairlead_typed::coordination_v1::Lease;
 use fairlead_typed::core_v1::{Pod, Service};
 

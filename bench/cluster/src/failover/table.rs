@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::ValueEnum as _;
-use fairlead_bench_common::report::{Machine, median};
+use fairlead_bench_report::{Machine, median};
 use serde::Serialize;
 
 use super::Fault;
