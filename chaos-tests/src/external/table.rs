@@ -6,14 +6,16 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::report::markup::{Escaped, ms};
+use maud::{Html, html};
+
+use crate::report::markup::ms;
+use crate::report::table_section;
 
 const HEADINGS: [&str; 8] =
     ["Kind", "Succeeded", "Rejected as expected", "Failed", "No response", "p50", "p99", "Slowest"];
 
 /// How one request ended. Also describes something else that a client waits for, such as a watch event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Sample {
     /// It succeeded after this delay.
     Succeeded(Duration),
@@ -27,7 +29,6 @@ pub enum Sample {
 
 /// The figures of one kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Row {
     /// The kind of request, by the name that the target's API has for it.
     pub kind: String,
@@ -70,7 +71,6 @@ impl Row {
 
 /// One row for each kind. `Display` renders it for a terminal, with a newline after each row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Table {
     /// In the order in which they are shown.
     pub rows: Vec<Row>,
@@ -85,23 +85,11 @@ impl Table {
 
     /// A `<section>` for an HTML report that includes the dashboard's `base.css`.
     #[must_use]
-    pub fn html(&self) -> String {
-        let class = |column: usize| if column == 0 { "" } else { " class=\"n\"" };
-        let mut html = "<section aria-labelledby=\"requests\">\n<h2 id=\"requests\">Successes and delays</h2>\n\
-                        <div class=\"wide\" tabindex=\"0\" role=\"region\" aria-labelledby=\"requests\"><table><thead><tr>"
-            .to_owned();
-        for (column, heading) in HEADINGS.iter().enumerate() {
-            html += &format!("<th scope=\"col\"{}>{heading}</th>", class(column));
-        }
-        html += "</tr></thead><tbody>\n";
-        for row in &self.rows {
-            html += "<tr>";
-            for (column, cell) in row.cells().iter().enumerate() {
-                html += &format!("<td{}>{}</td>", class(column), Escaped(cell));
-            }
-            html += "</tr>\n";
-        }
-        html + "</tbody></table></div>\n</section>\n"
+    pub fn html(&self) -> Html {
+        let rows = html! { @for row in &self.rows { tr {
+            td { (row.kind) } @for cell in &row.cells()[1..] { td.n { (cell) } }
+        } } };
+        table_section("requests", "Successes and delays", &HEADINGS.map(|name| (name, name != HEADINGS[0])), &rows)
     }
 }
 
@@ -141,7 +129,7 @@ LeaseGrant          0                     0       0            1       -       -
 
     #[test]
     fn html_escapes_the_kind() {
-        let html = Table::new(vec![Row::new("<b>", &[Sample::Failed])]).html();
+        let html = Table::new(vec![Row::new("<b>", &[Sample::Failed])]).html().into_string();
         assert!(html.contains("<tr><td>&lt;b&gt;</td><td class=\"n\">0</td>"), "{html}");
     }
 }

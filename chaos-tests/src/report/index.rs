@@ -1,9 +1,21 @@
 //! The index of several runs: a page with a row for each, which leads to its own.
 
-use super::markup::{Escaped, count, percent};
-use super::page::{document, word};
+use maud::{Html, html};
+
+use super::markup::{count, percent};
+use super::page::{document, table_head, word};
 use super::summary::Summary;
 use crate::run::Verdict;
+
+const COLUMNS: [(&str, bool); 7] = [
+    ("Scenario", false),
+    ("Target", false),
+    ("Seed", true),
+    ("Verdict", false),
+    ("Operations", true),
+    ("Succeeded", true),
+    ("Faults", true),
+];
 
 /// The page; each run with the address of its own page.
 #[must_use]
@@ -12,36 +24,34 @@ pub fn index(runs: &[(String, Summary)]) -> String {
     let many = |verdict: Verdict| runs.iter().filter(|(_, run)| run.verdict == verdict).count();
     let (class, said) = word(worst);
     let title = format!("{said}: {} chaos runs", runs.len());
-    let mut rows = String::new();
-    for (address, run) in runs {
-        let (class, said) = word(run.verdict);
-        let broken: Vec<String> = run.broken().iter().map(|it| it.id.to_string()).collect();
-        let broken = if broken.is_empty() { String::new() } else { format!("violated: {}", broken.join(", ")) };
-        let ends = run.operations;
-        rows += &format!(
-            "<tr><td><a href=\"{}\">{}</a></td><td>{}</td><td class=\"n\">{}</td>\
-             <td><span class=\"pill {class}\">{said}</span> {}</td><td class=\"n\">{}</td><td class=\"n\">{}</td><td class=\"n\">{}</td></tr>\n",
-            Escaped(address),
-            Escaped(&run.scenario),
-            Escaped(&run.subject()),
-            run.seed,
-            Escaped(&broken),
-            count(ends.all()),
-            percent(ends.answered, ends.all()),
-            run.faults.len(),
-        );
-    }
-    let body = format!(
-        "<header><p><span class=\"pill {class}\">{said}</span></p><h1>{} chaos runs</h1>\
-         <p>{} passed, {} were inconclusive, {} violated a guarantee.</p></header>\n\
-         <section><div class=\"wide\" tabindex=\"0\" role=\"region\" aria-label=\"All runs\"><table>\
-         <thead><tr><th scope=\"col\">Scenario</th><th scope=\"col\">Target</th><th scope=\"col\" class=\"n\">Seed</th>\
-         <th scope=\"col\">Verdict</th><th scope=\"col\" class=\"n\">Operations</th><th scope=\"col\" class=\"n\">Succeeded</th>\
-         <th scope=\"col\" class=\"n\">Faults</th></tr></thead><tbody>\n{rows}</tbody></table></div></section>\n",
-        runs.len(),
-        many(Verdict::Pass),
-        many(Verdict::Inconclusive),
-        many(Verdict::Violated),
-    );
+    let body = html! {
+        header {
+            p { span.pill.(class) { (said) } }
+            h1 { (runs.len()) " chaos runs" }
+            p {
+                (many(Verdict::Pass)) " passed, " (many(Verdict::Inconclusive)) " were inconclusive, "
+                (many(Verdict::Violated)) " violated a guarantee."
+            }
+        }
+        section { div.wide tabindex="0" role="region" aria-label="All runs" { table {
+            (table_head(&COLUMNS))
+            tbody { @for (address, run) in runs { (row(address, run)) } }
+        } } }
+    };
     document(&title, &body)
+}
+
+fn row(address: &str, run: &Summary) -> Html {
+    let (class, said) = word(run.verdict);
+    let broken: Vec<String> = run.broken().iter().map(|it| it.id.to_string()).collect();
+    let ends = run.operations;
+    html! { tr {
+        td { a href=(address) { (run.scenario) } }
+        td { (run.subject()) }
+        td.n { (run.seed) }
+        td { span.pill.(class) { (said) } " " @if !broken.is_empty() { "violated: " (broken.join(", ")) } }
+        td.n { (count(ends.all())) }
+        td.n { (percent(ends.answered, ends.all())) }
+        td.n { (run.faults.len()) }
+    } }
 }

@@ -1,76 +1,43 @@
 //! The verdicts as JUnit's XML: a suite for the run, a case for each checker.
 //!
 //! What cannot be said is an error and never a pass; a violation that is known of this version is skipped with the reason.
-//! Source: the form that Jenkins' xunit plugin and GitLab read.
 
 use std::fmt::Write;
 
-use super::markup::Escaped;
+use fairlead_chaos_markup::junit::{Case, Outcome, Suite};
+
 use super::summary::{Guarantee, Summary, Word};
 use crate::check::Verdict;
 use crate::history::external::SCENARIO;
 
-/// A case's element inside, if it is no pass.
-enum Case<'s> {
-    Passed,
-    Skipped(String),
-    Failed(String, &'s Guarantee),
-    Unknown(String),
-}
-
 /// On a user's store a known bug is a failure like any other.
-fn case(guarantee: &Guarantee, is_external: bool) -> Case<'_> {
+fn outcome(guarantee: &Guarantee, is_external: bool) -> Outcome {
     match (guarantee.word, &guarantee.verdict) {
         (Word::Broken, Verdict::Invalid(violation)) => match &guarantee.known {
-            Some(why) if is_external => Case::Failed(format!("{}; {why}", violation.explanation), guarantee),
-            Some(why) => Case::Skipped(format!("known bug of this version: {why}")),
-            None => Case::Failed(violation.explanation.clone(), guarantee),
+            Some(why) if is_external => Outcome::Failure(format!("{}; {why}", violation.explanation), told(guarantee)),
+            Some(why) => Outcome::Skipped(format!("known bug of this version: {why}")),
+            None => Outcome::Failure(violation.explanation.clone(), told(guarantee)),
         },
-        (Word::Silent, _) => Case::Skipped("the run did not exercise this guarantee".to_owned()),
-        (Word::Unknown, Verdict::Unknown { why }) => Case::Unknown(why.clone()),
-        (Word::Excused, Verdict::Unknown { why }) => Case::Skipped(why.clone()),
-        _ => Case::Passed,
+        (Word::Silent, _) => Outcome::Skipped("the run did not exercise this guarantee".to_owned()),
+        (Word::Unknown, Verdict::Unknown { why }) => Outcome::Error(why.clone(), String::new()),
+        (Word::Excused, Verdict::Unknown { why }) => Outcome::Skipped(why.clone()),
+        _ => Outcome::Passed,
     }
 }
 
 /// The document.
 pub(super) fn junit(summary: &Summary) -> String {
-    let cases: Vec<(&Guarantee, Case<'_>)> =
-        summary.guarantees.iter().map(|it| (it, case(it, summary.scenario == SCENARIO))).collect();
-    let many = |is: fn(&Case<'_>) -> bool| cases.iter().filter(|(_, case)| is(case)).count();
-    let counts = format!(
-        "tests=\"{}\" failures=\"{}\" errors=\"{}\" skipped=\"{}\" time=\"{:.3}\"",
-        cases.len(),
-        many(|case| matches!(case, Case::Failed(..))),
-        many(|case| matches!(case, Case::Unknown(_))),
-        many(|case| matches!(case, Case::Skipped(_))),
-        summary.duration_ms as f64 / 1e3,
-    );
-    let name = format!("chaos {} on {} seed {}", summary.scenario, summary.target, summary.seed);
-    let class = format!("chaos.{}.{}", summary.target.replace('.', "_"), summary.scenario);
-    let mut xml = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
-    xml += &format!("<testsuites {counts}>\n<testsuite name=\"{}\" {counts}>\n", Escaped(&name));
-    xml += &format!(
-        "<properties><property name=\"version\" value=\"{}\"/><property name=\"seed\" value=\"{}\"/></properties>\n",
-        Escaped(&summary.version),
-        summary.seed
-    );
-    for (guarantee, case) in &cases {
-        let title = format!("{} {}: {}", guarantee.id, guarantee.checker, guarantee.promise);
-        let open = format!("<testcase classname=\"{}\" name=\"{}\"", Escaped(&class), Escaped(&title));
-        xml += &match case {
-            Case::Passed => format!("{open}/>\n"),
-            Case::Skipped(why) => format!("{open}><skipped message=\"{}\"/></testcase>\n", Escaped(why)),
-            Case::Unknown(why) => format!("{open}><error message=\"{}\"/></testcase>\n", Escaped(why)),
-            Case::Failed(why, guarantee) => format!(
-                "{open}><failure message=\"{}\">{}</failure></testcase>\n",
-                Escaped(why),
-                Escaped(&told(guarantee))
-            ),
-        };
-    }
-    xml += "</testsuite>\n</testsuites>\n";
-    xml
+    let case = |it: &Guarantee| {
+        Case::new(format!("{} {}: {}", it.id, it.checker, it.promise), outcome(it, summary.scenario == SCENARIO))
+    };
+    let suite = Suite {
+        name: &format!("chaos {} on {} seed {}", summary.scenario, summary.target, summary.seed),
+        class: &format!("chaos.{}.{}", summary.target.replace('.', "_"), summary.scenario),
+        seconds: Some(summary.duration_ms as f64 / 1e3),
+        properties: &[("version", &summary.version), ("seed", &summary.seed.to_string())],
+        cases: summary.guarantees.iter().map(case).collect(),
+    };
+    suite.xml()
 }
 
 /// The counter-example, a record a line.

@@ -60,7 +60,7 @@ fn browse(browser: &Path, folder: &Path, file: &Path, args: &[&str]) -> String {
 /// Pages in frames.
 fn framed(pages: &[(u32, &str)], after: &str) -> String {
     let frame = |(wide, page): &(u32, &str)| {
-        let page = markup::Escaped(page);
+        let page = maud::html! { (page) }.into_string();
         format!("<iframe style=\"border:0;display:block;width:{wide}px;height:2400px\" srcdoc=\"{page}\"></iframe>\n")
     };
     let frames: String = pages.iter().map(frame).collect();

@@ -1,28 +1,4 @@
-//! Text on its way into XML and HTML, and figures on their way to people.
-
-use std::fmt::{self, Write};
-
-/// A text in which nothing is markup, in an element or in a quoted attribute.
-pub struct Escaped<'t>(pub &'t str);
-
-impl fmt::Display for Escaped<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for c in self.0.chars() {
-            match c {
-                '&' => f.write_str("&amp;")?,
-                '<' => f.write_str("&lt;")?,
-                '>' => f.write_str("&gt;")?,
-                '"' => f.write_str("&quot;")?,
-                '\'' => f.write_str("&#39;")?,
-                '\n' | '\t' => f.write_char(c)?,
-                // XML 1.0, 2.2: no document may hold these.
-                '\u{0}'..='\u{1f}' | '\u{7f}'..='\u{9f}' | '\u{fffe}' | '\u{ffff}' => f.write_char('\u{fffd}')?,
-                _ => f.write_char(c)?,
-            }
-        }
-        Ok(())
-    }
-}
+//! Figures as people read them.
 
 /// A time since the start, in seconds.
 pub(super) fn seconds(nanoseconds: u64) -> String {
@@ -63,12 +39,6 @@ pub(super) fn count(count: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn no_text_is_markup_and_none_breaks_xml() {
-        let text = "<a href=\"x\">&'\u{0}\u{1b}\u{ffff}\n";
-        assert_eq!(Escaped(text).to_string(), "&lt;a href=&quot;x&quot;&gt;&amp;&#39;\u{fffd}\u{fffd}\u{fffd}\n");
-    }
 
     #[test]
     fn nearly_all_is_not_all() {

@@ -27,11 +27,9 @@ use std::path::{Path, PathBuf};
 pub use example::{Part, Shown};
 pub use facts::Injected;
 pub use index::index;
-#[doc(hidden)]
-pub use markup::Escaped;
 pub use measure::{Band, Ends, Gaps};
-#[doc(hidden)]
 pub use page::document;
+pub(crate) use page::table_section;
 pub use summary::{Disturbed, Guarantee, Reproduce, SUMMARY_SCHEMA, Summary, Word};
 
 use crate::check::{self, Judged};

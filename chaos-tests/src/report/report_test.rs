@@ -14,6 +14,10 @@ fn report(history: &History) -> Report {
     Report::of(history, &judge(history), "runs/it's one.jsonl").unwrap()
 }
 
+fn escaped(text: &str) -> String {
+    fairlead_chaos_markup::render(maud::html! { (text) })
+}
+
 fn small(seed: u64) -> Plan {
     Plan { ops: 300, ..Plan::mixed(seed) }
 }
@@ -94,7 +98,7 @@ fn page_and_junit_are_well_formed_and_hold_a_word_of_every_checker() {
         for (id, checker, promise) in crate::check::guarantees() {
             let name = if id.to_string() == checker { "" } else { checker };
             assert!(table.contains(&format!("<strong>{id}</strong> {name}</td>")), "{id} {checker}");
-            assert!(table.contains(&markup::Escaped(promise).to_string()), "{promise}");
+            assert!(table.contains(&escaped(promise)), "{promise}");
         }
     }
 }
@@ -137,7 +141,7 @@ fn every_violation_is_shown_with_the_record_that_shows_it_first() {
             }
             assert!(shown.example.len() <= example::SHOWN_MAX);
             for text in [&violation.explanation, &first[0].words] {
-                let text = markup::Escaped(text).to_string();
+                let text = escaped(text);
                 assert!(report.html.contains(&text) && report.junit.contains(&text), "{}: {text}", mutation.name);
             }
             assert!(report.html.contains(&format!("first on line {}", violation.first)));
@@ -191,7 +195,7 @@ fn keys_values_and_names_are_text_whatever_is_in_them() {
     elements(&report.junit).unwrap();
     let tags = elements(&report.html).unwrap();
     assert!(!tags.iter().any(|tag| tag.starts_with("script") || tag.starts_with("b ") || tag.starts_with("i>")));
-    let shown = markup::Escaped(&format!("put {key:?} = {:?}", "right")).to_string();
+    let shown = escaped(&format!("put {key:?} = {:?}", "right"));
     assert!(report.html.contains(&shown) && report.junit.contains(&shown), "{shown}");
     let json: serde_json::Value = serde_json::from_str(&report.json).unwrap();
     assert_eq!(json["target"], "<i>&");

@@ -180,7 +180,7 @@ impl Guarantee {
 
     /// When it was first broken, nanoseconds.
     #[must_use]
-    pub fn first_at(&self) -> Option<u64> {
+    pub(crate) fn first_at(&self) -> Option<u64> {
         let first = self.first()?;
         self.example.iter().find(|shown| shown.line == first).map(|shown| shown.at)
     }

@@ -2,9 +2,11 @@
 
 use std::fmt;
 
+use maud::{Html, html};
+
 use super::search::{Search, search};
 use super::{Condition, Harm, Journal};
-use crate::report::{Escaped, document};
+use crate::report::document;
 
 const LEGEND: &str = "Each cell has the first level at which the harm appeared twice, and in brackets what was measured then. \
                       Its bar has a filled step for each milder level, so longer is better.";
@@ -72,61 +74,54 @@ impl<'a> Table<'a> {
     /// A whole page, which links to the trials' reports beside it.
     #[must_use]
     pub fn html(&self) -> String {
-        let target =
-            |it: &Journal| format!("<div><dt>{}</dt><dd>{}</dd></div>", Escaped(&it.name), Escaped(&it.version));
-        let mut body = format!(
-            "<header><h1>The first level at which each harm appears</h1>\n<p class=\"soft\">With {}. {LEGEND}</p>\n\
-             <dl class=\"facts\">{}</dl></header>\n",
-            Escaped(self.flags),
-            self.journals.iter().map(target).collect::<String>()
-        );
-        body.extend(self.conditions.iter().map(|&condition| self.section(condition)));
-        let item = |(text, report): (String, &str)| format!("<li>{}</li>\n", link(&text, Some(report)));
-        let violations: String = self.violations().into_iter().map(item).collect();
-        if !violations.is_empty() {
-            body += &format!("<section><h2>Violated guarantees</h2><ul>\n{violations}</ul></section>\n");
-        }
+        let violations = self.violations();
+        let body = html! {
+            header {
+                h1 { "The first level at which each harm appears" }
+                p.soft { "With " (self.flags) ". " (LEGEND) }
+                dl.facts { @for journal in self.journals { div { dt { (journal.name) } dd { (journal.version) } } } }
+            }
+            @for &condition in self.conditions { (self.section(condition)) }
+            @if !violations.is_empty() { section {
+                h2 { "Violated guarantees" }
+                ul { @for (text, report) in violations { li { a href={ "./" (report) } { (text) } } } }
+            } }
+        };
         document("Chaos sweep", &body)
     }
 
-    fn section(&self, condition: Condition) -> String {
-        let head = |it: &Journal| format!("<th scope=\"col\">{}</th>", Escaped(&it.name));
-        let row = |&harm: &Harm| {
-            let cells = self.journals.iter().map(|journal| html_cell(&cell(journal, condition, harm), condition, harm));
-            format!("<tr><th scope=\"row\">{}</th>{}</tr>\n", Escaped(harm.describe()), cells.collect::<String>())
-        };
-        format!(
-            "<section><h2>{}</h2><div class=\"wide\" tabindex=\"0\" role=\"region\" aria-label=\"{condition}\">\
-             <table class=\"sweep\"><thead><tr><th scope=\"col\">Harm</th>{}</tr></thead><tbody>\n{}</tbody></table></div></section>\n",
-            Escaped(&title(condition)),
-            self.journals.iter().map(head).collect::<String>(),
-            condition.harms().iter().map(row).collect::<String>()
-        )
+    fn section(&self, condition: Condition) -> Html {
+        html! { section {
+            h2 { (title(condition)) }
+            div.wide tabindex="0" role="region" aria-label=(condition) { table.sweep {
+                thead {
+                    tr { th scope="col" { "Harm" } @for journal in self.journals { th scope="col" { (journal.name) } } }
+                }
+                tbody { @for &harm in condition.harms() { tr {
+                    th scope="row" { (harm.describe()) }
+                    @for journal in self.journals { (html_cell(&cell(journal, condition, harm), condition, harm)) }
+                } } }
+            } }
+        } }
     }
 }
 
-fn link(text: &str, report: Option<&str>) -> String {
-    report
-        .map_or_else(|| Escaped(text).to_string(), |it| format!("<a href=\"./{}\">{}</a>", Escaped(it), Escaped(text)))
-}
-
-fn html_cell(cell: &Cell<'_>, condition: Condition, harm: Harm) -> String {
-    let step = |(index, level): (usize, &u64)| {
-        let class = match cell.steps {
-            None => "f-soft",
-            Some(steps) if index < steps => "f-ok",
-            Some(_) if harm == Harm::AnyElection => "f-soft",
-            Some(_) => "f-bad",
-        };
-        let level = condition.level(*level);
-        format!("<rect class=\"{class}\" x=\"{index}\" width=\".9\" height=\"1\"><title>{level}</title></rect>")
+fn html_cell(cell: &Cell<'_>, condition: Condition, harm: Harm) -> Html {
+    let ladder = condition.ladder();
+    let class = |index: usize| match cell.steps {
+        None => "f-soft",
+        Some(steps) if index < steps => "f-ok",
+        Some(_) if harm == Harm::AnyElection => "f-soft",
+        Some(_) => "f-bad",
     };
-    format!(
-        "<td>{}<svg class=\"lane\" viewBox=\"0 0 {} 1\" preserveAspectRatio=\"none\" aria-hidden=\"true\">{}</svg></td>",
-        link(&cell.text, cell.report),
-        condition.ladder().len(),
-        condition.ladder().iter().enumerate().map(step).collect::<String>()
-    )
+    html! { td {
+        @if let Some(report) = cell.report { a href={ "./" (report) } { (cell.text) } } @else { (cell.text) }
+        svg.lane viewBox={ "0 0 " (ladder.len()) " 1" } preserveAspectRatio="none" aria-hidden="true" {
+            @for (index, level) in ladder.iter().enumerate() {
+                rect.(class(index)) x=(index) width=".9" height="1" { title { (condition.level(*level)) } }
+            }
+        }
+    } }
 }
 
 impl fmt::Display for Table<'_> {

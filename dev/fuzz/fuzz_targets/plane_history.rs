@@ -11,7 +11,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     let again = Recording::read(written.as_slice()).expect("a written history can be read");
     assert_eq!((&again.history.records, &again.contents), (&recording.history.records, &recording.contents));
     let (checked, history) = (check_recording(&recording), recording.history);
-    for document in [report::html(&history, &checked), report::junit(&history, &checked)] {
+    for document in [report::html(&history, &checked, None), report::junit(&history, &checked)] {
         assert!(!document.contains("<script"));
     }
 });

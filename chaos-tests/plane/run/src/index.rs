@@ -2,10 +2,9 @@
 
 use std::path::Path;
 
+use fairlead_chaos_markup::document;
 use fairlead_chaos_tests::run::Verdict;
-
-const STYLE: &str =
-    concat!(include_str!("../../../../tools/dashboard/assets/base.css"), include_str!("../../../report.css"));
+use maud::html;
 
 /// One run on the page.
 #[derive(Clone, Debug)]
@@ -16,10 +15,6 @@ pub struct IndexRow {
     pub verdict: Verdict,
     /// The guarantees that it violated.
     pub violated: Vec<String>,
-}
-
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
 /// A relative URL for a file name.
@@ -34,28 +29,27 @@ fn link(name: &str) -> String {
 pub fn index(runs: &[IndexRow]) -> String {
     let mut runs: Vec<&IndexRow> = runs.iter().collect();
     runs.sort_by_key(|run| std::cmp::Reverse(run.verdict));
-    let row = |run: &&IndexRow| {
+    let row = |run: &IndexRow| {
         let (class, verdict) = match run.verdict {
             Verdict::Pass => ("ok", "passed"),
             Verdict::Inconclusive => ("unk", "inconclusive"),
             Verdict::Violated => ("bad", "violated"),
         };
-        let name = escape(&Path::new(&run.page).file_stem().unwrap_or_default().to_string_lossy());
-        let (link, violated) = (link(&run.page), escape(&run.violated.join(", ")));
-        format!(
-            "<tr><td><a href=\"{link}\">{name}</a></td><td class=\"{class}\">{verdict}</td><td>{violated}</td></tr>\n"
-        )
+        let name = Path::new(&run.page).file_stem().unwrap_or_default().to_string_lossy();
+        html! {
+            tr { td { a href=(link(&run.page)) { (name) } } td.(class) { (verdict) } td { (run.violated.join(", ")) } }
+        }
     };
     let passed = runs.iter().filter(|run| run.verdict == Verdict::Pass).count();
     let title = format!("{passed} of {} chaos runs passed", runs.len());
-    format!(
-        "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\
-         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\"><title>{title}</title>\
-         <style>{STYLE}</style></head>\n<body><h1>{title}</h1>\n\
-         <table><thead><tr><th>Run</th><th>Verdict</th><th>Violated guarantees</th></tr></thead><tbody>\n{}\
-         </tbody></table></body></html>\n",
-        runs.iter().map(row).collect::<String>()
-    )
+    let body = html! {
+        h1 { (title) }
+        table {
+            thead { tr { th { "Run" } th { "Verdict" } th { "Violated guarantees" } } }
+            tbody { @for run in runs { (row(run)) } }
+        }
+    };
+    document(&title, "", &body)
 }
 
 #[cfg(test)]

@@ -3,7 +3,9 @@
 
 use std::fmt::Write;
 
-use crate::report::markup::{Escaped, seconds};
+use maud::{Html, html};
+
+use crate::report::markup::seconds;
 use crate::report::measure::BINS;
 use crate::report::summary::Summary;
 
@@ -34,14 +36,8 @@ impl Bars {
     }
 
     /// The path, with what is said of it; nothing where there are no bars.
-    pub(super) fn path(&self, class: &str, title: &str) -> String {
-        match (self.0.is_empty(), title.is_empty()) {
-            (true, _) => String::new(),
-            (false, true) => format!("<path class=\"{class}\" d=\"{}\"/>", self.0),
-            (false, false) => {
-                format!("<path class=\"{class}\" d=\"{}\"><title>{}</title></path>", self.0, Escaped(title))
-            }
-        }
+    pub(super) fn path(&self, class: &str, title: &str) -> Html {
+        html! { @if !self.0.is_empty() { path.(class) d=(self.0) { @if !title.is_empty() { title { (title) } } } } }
     }
 }
 
@@ -62,7 +58,7 @@ pub(super) fn runs(states: &[u8], state: u8, top: f64, height: f64) -> Bars {
 }
 
 /// A line through points, broken where there is none.
-pub(super) fn line(class: &str, points: &[Option<(f64, f64)>]) -> String {
+pub(super) fn line(class: &str, points: &[Option<(f64, f64)>]) -> Html {
     let (mut path, mut down) = (String::new(), false);
     for point in points {
         if let Some((x, y)) = point {
@@ -73,38 +69,36 @@ pub(super) fn line(class: &str, points: &[Option<(f64, f64)>]) -> String {
         }
         down = point.is_some();
     }
-    format!("<path class=\"line {class}\" d=\"{path}\"/>")
+    html! { path.line.(class) d=(path) {} }
 }
 
 /// A row of a timeline: a label, and its lane.
-pub(super) fn lane(label: &str, said: &str, height: u32, shapes: &str) -> String {
-    let tall = if height > 13 { " tall" } else { "" };
-    format!(
-        "<div class=\"row\"><span class=\"key\">{}</span><svg class=\"lane{tall}\" viewBox=\"0 0 1000 {height}\" \
-         preserveAspectRatio=\"none\" role=\"img\" aria-label=\"{}\">{shapes}</svg></div>\n",
-        Escaped(label),
-        Escaped(said)
-    )
+pub(super) fn lane(label: &str, said: &str, height: u32, shapes: &[Html]) -> Html {
+    html! { div.row {
+        span.key { (label) }
+        svg.lane.tall[height > 13] viewBox={ "0 0 1000 " (height) } preserveAspectRatio="none"
+            role="img" aria-label=(said) {
+            @for shape in shapes { (shape) }
+        }
+    } }
+}
+
+/// A sample of each class's colour, with what it stands for.
+pub(super) fn keys(keys: &[(&str, &str)]) -> Html {
+    html! { @for (class, meaning) in keys { i.(class) {} (meaning) } }
 }
 
 /// The times under pictures.
-pub(super) fn axis(end: u64) -> String {
-    let ticks: Vec<String> =
-        (0..=4).map(|tick| format!("<span>{:.1} s</span>", end as f64 / 4e9 * f64::from(tick))).collect();
-    format!("<div class=\"axis\" aria-hidden=\"true\"><span></span><div>{}</div></div>\n", ticks.concat())
+pub(super) fn axis(end: u64) -> Html {
+    let ticks = (0..=4).map(|tick| format!("{:.1} s", end as f64 / 4e9 * f64::from(tick)));
+    html! { div.axis aria-hidden="true" { span {} div { @for tick in ticks { span { (tick) } } } } }
 }
 
 /// Where guarantees were first broken, over a picture's whole height.
-pub(super) fn marks(summary: &Summary, end: u64, height: f64) -> String {
-    let marks = summary.broken().into_iter().filter_map(|it| it.first_at().map(|at| (at, it)));
-    marks
-        .map(|(at, it)| {
-            format!(
-                "<path class=\"mark\" d=\"M{:.1} 0V{height}\"><title>{} is first violated at {}</title></path>",
-                x(at, end),
-                it.id,
-                seconds(at)
-            )
-        })
-        .collect()
+pub(super) fn marks(summary: &Summary, end: u64, height: f64) -> Html {
+    html! { @for it in summary.broken() { @if let Some(at) = it.first_at() {
+        path.mark d=(format!("M{:.1} 0V{height}", x(at, end))) {
+            title { (it.id) " is first violated at " (seconds(at)) }
+        }
+    } } }
 }

@@ -9,20 +9,16 @@ mod tables;
 mod timeline;
 mod verdicts;
 
+use maud::{Html, html};
+
 use super::facts::Facts;
-use super::markup::{Escaped, count, percent, seconds};
+use super::markup::{count, percent, seconds};
 use super::measure::Measured;
 use super::summary::Summary;
 use crate::external::Table;
 use crate::history::external::External;
 use crate::run::Verdict;
 use crate::scenario;
-
-const STYLE: &str = concat!(
-    include_str!("../../../../tools/dashboard/assets/base.css"),
-    include_str!("../../../report.css"),
-    include_str!("style.css")
-);
 
 /// A verdict's class and word.
 pub(super) fn word(verdict: Verdict) -> (&'static str, &'static str) {
@@ -34,23 +30,34 @@ pub(super) fn word(verdict: Verdict) -> (&'static str, &'static str) {
 }
 
 /// A whole document around a body.
-pub fn document(title: &str, body: &str) -> String {
-    format!(
-        "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\"/>\n\
-         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\"/>\n\
-         <meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'\"/>\n\
-         <meta name=\"generator\" content=\"fairlead {}\"/>\n\
-         <title>{}</title>\n<style>\n{STYLE}</style>\n</head>\n<body>\n{body}</body>\n</html>\n",
-        env!("CARGO_PKG_VERSION"),
-        Escaped(title),
-    )
+pub fn document(title: &str, body: &Html) -> String {
+    fairlead_chaos_markup::document(title, include_str!("style.css"), body)
+}
+
+fn section(id: &str, title: &str, body: &Html) -> Html {
+    html! { section aria-labelledby=(id) { h2 id=(id) { (title) } (body) } }
+}
+
+/// Each column has its name, and whether it holds numbers.
+pub(super) fn table_head(columns: &[(&str, bool)]) -> Html {
+    html! {
+        thead { tr { @for (name, is_number) in columns { th scope="col" class=[is_number.then_some("n")] { (name) } } } }
+    }
+}
+
+/// A section around a table that may be wider than its place.
+pub(crate) fn table_section(id: &str, title: &str, columns: &[(&str, bool)], rows: &Html) -> Html {
+    let table = html! {
+        div.wide tabindex="0" role="region" aria-labelledby=(id) { table { (table_head(columns)) tbody { (rows) } } }
+    };
+    section(id, title, &table)
 }
 
 /// The page of a run.
 pub(super) fn page(facts: &Facts<'_>, measured: &Measured, summary: &Summary, table: Option<&Table>) -> String {
     let (_, said) = word(summary.verdict);
     let title = format!("{said}: {} on {}, seed {}", summary.scenario, summary.subject(), summary.seed);
-    let body = [
+    let sections = [
         header(summary, External::of(facts.history.header())),
         verdicts::broken(summary),
         verdicts::doubtful(summary),
@@ -63,10 +70,10 @@ pub(super) fn page(facts: &Facts<'_>, measured: &Measured, summary: &Summary, ta
         tables::made_of(facts),
         table.map(Table::html).unwrap_or_default(),
     ];
-    document(&title, &body.concat())
+    document(&title, &html! { @for section in sections { (section) } })
 }
 
-fn header(summary: &Summary, external: Option<External>) -> String {
+fn header(summary: &Summary, external: Option<External>) -> Html {
     let (class, said) = word(summary.verdict);
     let about = scenario::find(&summary.scenario).map(|it| it.about).unwrap_or_default();
     let ends = summary.operations;
@@ -87,27 +94,17 @@ fn header(summary: &Summary, external: Option<External>) -> String {
         let numbered: Vec<String> = endpoints.iter().zip(1..).map(|(url, number)| format!("{number}: {url}")).collect();
         facts.extend([("Endpoints", numbered.join(", ")), ("Key prefix", prefix)]);
     }
-    let cause = summary.likeliest_cause();
-    let cause = cause.map(|cause| format!("<p><strong>Likeliest cause:</strong> {}</p>\n", Escaped(&cause)));
-    let tile = |(name, fact): &(&str, String)| {
-        let class = if *name == "Endpoints" { " class=\"whole\"" } else { "" };
-        format!("<div{class}><dt>{name}</dt><dd>{}</dd></div>", Escaped(fact))
-    };
-    let facts: Vec<String> = facts.iter().map(tile).collect();
-    let commands: Vec<String> = summary
-        .reproduce
-        .iter()
-        .map(|it| format!("<li>{}<code>{}</code></li>", Escaped(it.what), Escaped(&it.command)))
-        .collect();
-    format!(
-        "<header>\n<p><span class=\"pill {class}\">{said}</span></p>\n<h1>{} on {}</h1>\n{}<p class=\"soft\">{}</p>\n\
-         <dl class=\"facts\">{}</dl>\n<details{}><summary>Reproduce</summary><ul class=\"commands\">{}</ul></details>\n</header>\n",
-        Escaped(&summary.scenario),
-        Escaped(&summary.subject()),
-        cause.unwrap_or_default(),
-        Escaped(about),
-        facts.concat(),
-        if summary.verdict == Verdict::Pass { "" } else { " open=\"open\"" },
-        commands.concat(),
-    )
+    html! { header {
+        p { span.pill.(class) { (said) } }
+        h1 { (summary.scenario) " on " (summary.subject()) }
+        @if let Some(cause) = summary.likeliest_cause() { p { strong { "Likeliest cause:" } " " (cause) } }
+        p.soft { (about) }
+        dl.facts { @for (name, fact) in facts {
+            div class=[(name == "Endpoints").then_some("whole")] { dt { (name) } dd { (fact) } }
+        } }
+        details open=[(summary.verdict != Verdict::Pass).then_some("open")] {
+            summary { "Reproduce" }
+            ul.commands { @for it in &summary.reproduce { li { (it.what) code { (it.command) } } } }
+        }
+    } }
 }

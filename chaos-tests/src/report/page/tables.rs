@@ -1,8 +1,10 @@
 //! Figures in tables: bands, faults, members, and what the run was made of.
 
+use maud::{Html, html};
+
+use super::{section, table_section};
 use crate::report::facts::Facts;
-use crate::report::markup::{Escaped, count, ms, percent, seconds};
-use crate::report::measure::Band;
+use crate::report::markup::{count, ms, percent, seconds};
 use crate::report::summary::{Disturbed, Summary};
 use crate::report::words;
 
@@ -13,36 +15,17 @@ const PANICS_MAX: usize = 20;
 /// Bytes of the plan that are shown; all of it is in the history's first line.
 const PLAN_BYTES_MAX: usize = 200_000;
 
-/// A section around a table that may be wider than its place.
-fn wide(id: &str, title: &str, heads: &[(&str, bool)], rows: &str) -> String {
-    let heads: String = heads
-        .iter()
-        .map(|(head, number)| format!("<th scope=\"col\"{}>{head}</th>", if *number { " class=\"n\"" } else { "" }))
-        .collect();
-    format!(
-        "<section aria-labelledby=\"{id}\">\n<h2 id=\"{id}\">{title}</h2>\n<div class=\"wide\" tabindex=\"0\" role=\"region\" \
-         aria-labelledby=\"{id}\"><table><thead><tr>{heads}</tr></thead><tbody>\n{rows}</tbody></table></div>\n</section>\n"
-    )
-}
-
 /// Success and latency under each kind of fault.
-pub(super) fn bands(summary: &Summary) -> String {
+pub(super) fn bands(summary: &Summary) -> Html {
     let maybe = |figure: Option<f64>| figure.map_or("–".to_owned(), ms);
-    let row = |band: &Band| {
-        format!(
-            "<tr><td>{}</td><td class=\"n\">{}</td><td class=\"n\">{}</td><td class=\"n\">{}</td><td class=\"n\">{}</td>\
-             <td class=\"n\">{}</td><td class=\"n\">{}</td><td class=\"n\">{}</td></tr>\n",
-            Escaped(&band.name),
-            count(band.ends.all()),
-            percent(band.ends.answered, band.ends.all()),
-            count(band.ends.refused),
-            count(band.ends.unknown),
-            maybe(band.p50_ms),
-            maybe(band.p99_ms),
-            maybe(band.max_ms),
-        )
-    };
-    let rows: String = summary.bands.iter().map(row).collect();
+    let rows = html! { @for band in &summary.bands { tr {
+        td { (band.name) }
+        td.n { (count(band.ends.all())) }
+        td.n { (percent(band.ends.answered, band.ends.all())) }
+        td.n { (count(band.ends.refused)) }
+        td.n { (count(band.ends.unknown)) }
+        @for delay in [band.p50_ms, band.p99_ms, band.max_ms] { td.n { (maybe(delay)) } }
+    } } };
     let heads = [
         ("Active fault", false),
         ("Operations", true),
@@ -53,19 +36,19 @@ pub(super) fn bands(summary: &Summary) -> String {
         ("p99", true),
         ("Slowest", true),
     ];
-    wide("bands", "Operations with and without faults", &heads, &rows)
+    table_section("bands", "Operations with and without faults", &heads, &rows)
 }
 
 /// Every fault with what was seen of it.
-pub(super) fn faults(summary: &Summary) -> String {
+pub(super) fn faults(summary: &Summary) -> Html {
     if summary.faults.is_empty() {
-        return String::new();
+        return Html::default();
     }
-    let mut rows: String = summary.faults.iter().take(FAULTS_MAX).map(fault).collect();
-    if summary.faults.len() > FAULTS_MAX {
-        let more = summary.faults.len() - FAULTS_MAX;
-        rows += &format!("<tr><td colspan=\"8\">and {more} more, which are in the JSON beside this page</td></tr>\n");
-    }
+    let more = summary.faults.len().saturating_sub(FAULTS_MAX);
+    let rows = html! {
+        @for it in summary.faults.iter().take(FAULTS_MAX) { (fault(it)) }
+        @if more > 0 { tr { td colspan="8" { "and " (more) " more, which are in the JSON beside this page" } } }
+    };
     let heads = [
         ("#", true),
         ("Fault", false),
@@ -76,54 +59,45 @@ pub(super) fn faults(summary: &Summary) -> String {
         ("Write gap after", true),
         ("Observed effect", false),
     ];
-    wide("faults", "Faults", &heads, &rows)
+    table_section("faults", "Faults", &heads, &rows)
 }
 
-fn fault(it: &Disturbed) -> String {
+fn fault(it: &Disturbed) -> Html {
     let fault = &it.fault;
     let moment = |at: Option<u64>| at.map_or("–".to_owned(), seconds);
     let gap =
         |of: fn(&crate::report::Gaps) -> u64| it.gaps.as_ref().map_or("–".to_owned(), |gaps| ms(of(gaps) as f64));
-    let amount = if fault.figures.is_empty() { String::new() } else { format!(" ({})", fault.figures) };
-    let (class, seen) = match (&fault.witnessed, &fault.missed) {
-        (Some(seen), _) => ("", if seen.is_empty() { "yes".to_owned() } else { seen.clone() }),
-        (None, Some(why)) => (" class=\"unk\"", format!("missed: {why}")),
-        (None, None) => (" class=\"unk\"", "nothing".to_owned()),
-    };
-    format!(
-        "<tr><td class=\"n\">{}</td><td>{} {}{}</td><td>{}</td><td class=\"n\">{}</td><td class=\"n\">{}</td>\
-         <td class=\"n\">{}</td><td class=\"n\">{}</td><td{class}>{}</td></tr>\n",
-        fault.number,
-        Escaped(&fault.kind),
-        Escaped(&fault.name),
-        Escaped(&amount),
-        if fault.members.is_empty() { "–".to_owned() } else { words::members(&fault.members) },
-        moment(fault.applied),
-        moment(fault.healed),
-        gap(|gaps| gaps.during_ms),
-        gap(|gaps| gaps.after_ms),
-        Escaped(&seen),
-    )
+    html! { tr {
+        td.n { (fault.number) }
+        td { (fault.kind) " " (fault.name) @if !fault.figures.is_empty() { " (" (fault.figures) ")" } }
+        td { @if fault.members.is_empty() { "–" } @else { (words::members(&fault.members)) } }
+        td.n { (moment(fault.applied)) }
+        td.n { (moment(fault.healed)) }
+        td.n { (gap(|gaps| gaps.during_ms)) }
+        td.n { (gap(|gaps| gaps.after_ms)) }
+        @match (&fault.witnessed, &fault.missed) {
+            (Some(seen), _) => { td { @if seen.is_empty() { "yes" } @else { (seen) } } },
+            (None, Some(why)) => { td.unk { "missed: " (why) } },
+            (None, None) => { td.unk { "nothing" } },
+        }
+    } }
 }
 
 /// How the members came through it.
-pub(super) fn members(facts: &Facts<'_>) -> String {
-    let mut rows = String::new();
-    for (id, lives) in &facts.members {
-        let hash = facts.hashes.iter().rev().find(|hash| hash.member == *id);
-        let hash =
-            hash.map_or("–".to_owned(), |it| format!("{:08x} at {}", it.hash, count(it.revision.unsigned_abs())));
-        let unwanted = if lives.unexpected > 0 { " class=\"n bad\"" } else { " class=\"n\"" };
-        rows += &format!(
-            "<tr><td>member {id}</td><td class=\"n\">{}</td><td{unwanted}>{}</td><td class=\"n\">{}</td><td class=\"n\">{}</td>\
-             <td class=\"n\">{}</td><td class=\"n mono\">{hash}</td></tr>\n",
-            lives.starts,
-            lives.unexpected,
-            lives.terms,
-            lives.installs.len(),
-            count(lives.applied),
-        );
-    }
+pub(super) fn members(facts: &Facts<'_>) -> Html {
+    let hash = |id: u64| {
+        let hash = facts.hashes.iter().rev().find(|hash| hash.member == id);
+        hash.map_or("–".to_owned(), |it| format!("{:08x} at {}", it.hash, count(it.revision.unsigned_abs())))
+    };
+    let rows = html! { @for (id, lives) in &facts.members { tr {
+        td { "member " (id) }
+        td.n { (lives.starts) }
+        td.n.bad[lives.unexpected > 0] { (lives.unexpected) }
+        td.n { (lives.terms) }
+        td.n { (lives.installs.len()) }
+        td.n { (count(lives.applied)) }
+        td.n.mono { (hash(*id)) }
+    } } };
     let heads = [
         ("Member", false),
         ("Starts", true),
@@ -133,22 +107,21 @@ pub(super) fn members(facts: &Facts<'_>) -> String {
         ("Applied index", true),
         ("HashKV", true),
     ];
-    let panics: String = facts
-        .panics
-        .iter()
-        .take(PANICS_MAX)
-        .map(|it| {
-            let told = if it.expected { " (after an injected disk failure)" } else { "" };
-            format!("<li>member {}{told}: <code>{}</code></li>", it.member, Escaped(&it.text))
-        })
-        .collect();
-    let panics =
-        if panics.is_empty() { String::new() } else { format!("<h3>Panics in their logs</h3>\n<ul>{panics}</ul>\n") };
-    wide("members", "Members", &heads, &rows) + &panics
+    html! {
+        (table_section("members", "Members", &heads, &rows))
+        @if !facts.panics.is_empty() {
+            h3 { "Panics in their logs" }
+            ul { @for it in facts.panics.iter().take(PANICS_MAX) {
+                li {
+                    "member " (it.member) @if it.expected { " (after an injected disk failure)" } ": " code { (it.text) }
+                }
+            } }
+        }
+    }
 }
 
 /// What the run was made of.
-pub(super) fn made_of(facts: &Facts<'_>) -> String {
+pub(super) fn made_of(facts: &Facts<'_>) -> Html {
     let header = facts.history.header();
     let argv: Vec<&str> = [crate::program::name()].into_iter().chain(header.argv.iter().map(String::as_str)).collect();
     let plan = header.plan.as_ref().and_then(|plan| serde_json::to_string_pretty(plan).ok());
@@ -158,13 +131,10 @@ pub(super) fn made_of(facts: &Facts<'_>) -> String {
         plan.truncate(cut);
         plan.push_str("\n…");
     }
-    format!(
-        "<section aria-labelledby=\"made-of\">\n<h2 id=\"made-of\">Run configuration</h2>\n\
-         <p>Recorded by <code>{}</code>, in {} records of schema {}.</p>\n\
-         <details><summary>The whole plan</summary><pre tabindex=\"0\">{}</pre></details>\n</section>\n",
-        Escaped(&argv.join(" ")),
-        count(facts.history.records().len() as u64),
-        header.schema,
-        Escaped(&plan)
-    )
+    let records = count(facts.history.records().len() as u64);
+    let body = html! {
+        p { "Recorded by " code { (argv.join(" ")) } ", in " (records) " records of schema " (header.schema) "." }
+        details { summary { "The whole plan" } pre tabindex="0" { (plan) } }
+    };
+    section("made-of", "Run configuration", &body)
 }

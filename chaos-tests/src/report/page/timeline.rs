@@ -4,10 +4,13 @@
 
 use std::collections::BTreeMap;
 
-use super::draw::{Bars, axis, lane, marks, runs, x};
+use maud::{Html, html};
+
+use super::draw::{Bars, axis, keys, lane, marks, runs, x};
+use super::section;
 use crate::history::{CloseCause, WatchStep};
 use crate::report::facts::{End, Facts, Life, end};
-use crate::report::markup::{Escaped, seconds};
+use crate::report::markup::seconds;
 use crate::report::measure::{BINS, Ends, bin_of};
 use crate::report::summary::Summary;
 use crate::report::words;
@@ -18,64 +21,51 @@ const LANES_MAX: usize = 16;
 const TITLED_MAX: usize = 400;
 
 /// The section.
-pub(super) fn timeline(facts: &Facts<'_>, summary: &Summary) -> String {
-    format!(
-        "<section aria-labelledby=\"timeline\">\n<h2 id=\"timeline\">Timeline</h2>\n{}{}{}\
-         <h3>Members</h3>\n{}{}<h3>Clients</h3>\n{}{}<h3>Watches</h3>\n{}{}</section>\n",
-        phases(facts),
-        faults(facts, summary),
-        axis(facts.end),
-        members(facts, summary),
-        legend(&[
-            ("f-lead", "leader"),
-            ("f-ok", "serving"),
-            ("f-soft", "starting"),
-            ("f-bad", "down"),
-            ("f-warn", "under a fault")
-        ]),
-        clients(facts, summary),
-        legend(&[("f-ok", "succeeded"), ("f-warn", "rejected"), ("f-unk", "no response")]),
-        watches(facts, summary),
-        legend(&[("f-lead", "events"), ("f-soft", "open"), ("f-warn", "closed by the server or the connection")]),
-    )
+pub(super) fn timeline(facts: &Facts<'_>, summary: &Summary) -> Html {
+    let legend = |meanings: &[(&str, &str)]| html! { p.legend.soft { (keys(meanings)) } };
+    let watches = watches(facts, summary);
+    let lanes = html! {
+        (phases(facts)) @for lane in faults(facts, summary) { (lane) } (axis(facts.end))
+        h3 { "Members" }
+        @for lane in members(facts, summary) { (lane) }
+        (legend(&[
+            ("f-lead", "leader"), ("f-ok", "serving"), ("f-soft", "starting"),
+            ("f-bad", "down"), ("f-warn", "under a fault"),
+        ]))
+        h3 { "Clients" }
+        @for lane in clients(facts, summary) { (lane) }
+        (legend(&[("f-ok", "succeeded"), ("f-warn", "rejected"), ("f-unk", "no response")]))
+        h3 { "Watches" }
+        @if watches.is_empty() { p.soft { "There were none." } }
+        @for lane in watches { (lane) }
+        (legend(&[("f-lead", "events"), ("f-soft", "open"), ("f-warn", "closed by the server or the connection")]))
+    };
+    section("timeline", "Timeline", &lanes)
 }
 
-fn legend(keys: &[(&str, &str)]) -> String {
-    let keys: Vec<String> = keys.iter().map(|(class, word)| format!("<i class=\"{class}\"></i>{word}")).collect();
-    format!("<p class=\"legend soft\">{}</p>\n", keys.concat())
-}
-
-fn phases(facts: &Facts<'_>) -> String {
+fn phases(facts: &Facts<'_>) -> Html {
     let ends = facts.phases.iter().skip(1).map(|(at, _)| *at).chain([facts.end]);
-    let spans: Vec<String> = facts
-        .phases
-        .iter()
-        .zip(ends)
-        .filter(|((from, _), to)| to > from)
-        .map(|((from, phase), to)| {
-            let name = words::phase_name(*phase);
-            let (left, wide) = (x(*from, facts.end) / 10.0, x(to - from, facts.end) / 10.0);
-            format!(
-                "<span style=\"left:{left:.2}%;width:{wide:.2}%\" title=\"{name} from {}\">{name}</span>",
-                seconds(*from)
-            )
-        })
-        .collect();
-    format!(
-        "<div class=\"row\"><span class=\"key\">phases</span><div class=\"strip soft\">{}</div></div>\n",
-        spans.concat()
-    )
+    let phases = facts.phases.iter().zip(ends).filter(|((from, _), to)| to > from);
+    let percent = |time: u64| x(time, facts.end) / 10.0;
+    html! { div.row {
+        span.key { "phases" }
+        div.strip.soft { @for ((from, phase), to) in phases {
+            @let name = words::phase_name(*phase);
+            @let style = format!("left:{:.2}%;width:{:.2}%", percent(*from), percent(to - from));
+            span style=(style) title={ (name) " from " (seconds(*from)) } { (name) }
+        } }
+    } }
 }
 
-fn faults(facts: &Facts<'_>, summary: &Summary) -> String {
+fn faults(facts: &Facts<'_>, summary: &Summary) -> Vec<Html> {
     let mut kinds: BTreeMap<(&str, &str), Vec<&crate::report::facts::Injected>> = BTreeMap::new();
     for fault in &facts.faults {
         kinds.entry((&fault.kind, &fault.name)).or_default().push(fault);
     }
     let mut titled = 0;
-    let mut rows = String::new();
+    let mut rows = Vec::new();
     for ((kind, name), faults) in kinds {
-        let (mut shapes, mut rest) = (String::new(), Bars::default());
+        let (mut shapes, mut rest) = (Vec::new(), Bars::default());
         for fault in &faults {
             let Some((from, to)) = facts.window(fault) else { continue };
             titled += 1;
@@ -88,17 +78,17 @@ fn faults(facts: &Facts<'_>, summary: &Summary) -> String {
             let on = words::members(&fault.members);
             let title = format!("{}: {name} on {on}, {} to {}", fault.number, seconds(from), seconds(to));
             let class = if fault.witnessed.is_some() { "f-warn" } else { "f-unk" };
-            shapes += &bar.path(class, &title);
+            shapes.push(bar.path(class, &title));
         }
-        shapes += &rest.path("f-warn", "");
-        shapes += &marks(summary, facts.end, 13.0);
-        rows += &lane(&format!("{kind} {name}"), &format!("{name}: {} times", faults.len()), 13, &shapes);
+        shapes.push(rest.path("f-warn", ""));
+        shapes.push(marks(summary, facts.end, 13.0));
+        rows.push(lane(&format!("{kind} {name}"), &format!("{name}: {} times", faults.len()), 13, &shapes));
     }
     rows
 }
 
-fn members(facts: &Facts<'_>, summary: &Summary) -> String {
-    let mut rows = String::new();
+fn members(facts: &Facts<'_>, summary: &Summary) -> Vec<Html> {
+    let mut rows = Vec::new();
     for (id, lives) in &facts.members {
         let mut bars: BTreeMap<&str, Bars> = BTreeMap::new();
         let mut down = 0;
@@ -114,15 +104,15 @@ fn members(facts: &Facts<'_>, summary: &Summary) -> String {
             let (top, height) = if *life == Life::Down { (5.0, 3.0) } else { (1.0, 11.0) };
             bars.entry(class).or_default().add(x(*from, facts.end), x(*to, facts.end), top, height);
         }
-        let mut shapes: String = bars.iter().map(|(class, bars)| bars.path(class, "")).collect();
+        let mut shapes: Vec<Html> = bars.iter().map(|(class, bars)| bars.path(class, "")).collect();
         let mut on_it = Bars::default();
         for fault in facts.faults.iter().filter(|fault| fault.members.contains(id)) {
             if let Some((from, to)) = facts.window(fault) {
                 on_it.add(x(from, facts.end), x(to, facts.end), 13.5, 4.5);
             }
         }
-        shapes += &on_it.path("f-warn", "");
-        shapes += &marks(summary, facts.end, 18.0);
+        shapes.push(on_it.path("f-warn", ""));
+        shapes.push(marks(summary, facts.end, 18.0));
         let said = format!(
             "member {id}: led {} terms, started {} times, down for {}, {} snapshots installed",
             lives.terms,
@@ -130,7 +120,7 @@ fn members(facts: &Facts<'_>, summary: &Summary) -> String {
             seconds(down),
             lives.installs.len()
         );
-        rows += &lane(&format!("member {id}"), &said, 18, &shapes);
+        rows.push(lane(&format!("member {id}"), &said, 18, &shapes));
     }
     rows
 }
@@ -148,7 +138,7 @@ fn lanes(mut numbers: Vec<u64>) -> (BTreeMap<u64, usize>, Vec<String>) {
     (place, named.collect())
 }
 
-fn clients(facts: &Facts<'_>, summary: &Summary) -> String {
+fn clients(facts: &Facts<'_>, summary: &Summary) -> Vec<Html> {
     let (place, names) = lanes(facts.ops.iter().map(|op| op.client).collect());
     let mut states = vec![vec![0u8; BINS]; names.len()];
     let mut ends = vec![Ends::default(); names.len()];
@@ -176,12 +166,12 @@ fn clients(facts: &Facts<'_>, summary: &Summary) -> String {
             "clients {name}: {} succeeded, {} rejected, {} without a response",
             ends.answered, ends.refused, ends.unknown
         );
-        lane(name, &said, 13, &shapes.concat())
+        lane(name, &said, 13, &shapes)
     };
     names.iter().zip(&states).zip(&ends).map(row).collect()
 }
 
-fn watches(facts: &Facts<'_>, summary: &Summary) -> String {
+fn watches(facts: &Facts<'_>, summary: &Summary) -> Vec<Html> {
     let (place, names) = lanes(facts.watches.iter().map(|run| run.watch).collect());
     let mut states = vec![vec![0u8; BINS]; names.len()];
     let mut events = vec![0u64; names.len()];
@@ -212,8 +202,7 @@ fn watches(facts: &Facts<'_>, summary: &Summary) -> String {
             runs(states, 3, 0.0, 13.0).path("f-warn", ""),
             marks(summary, facts.end, 13.0),
         ];
-        lane(name, &format!("watches {name}: {events} events"), 13, &shapes.concat())
+        lane(name, &format!("watches {name}: {events} events"), 13, &shapes)
     };
-    let rows: String = names.iter().zip(&states).zip(&events).map(row).collect();
-    if rows.is_empty() { format!("<p class=\"soft\">{}</p>\n", Escaped("There were none.")) } else { rows }
+    names.iter().zip(&states).zip(&events).map(row).collect()
 }

@@ -1,9 +1,13 @@
 //! What was broken with its counter-example, what could not be judged, and every checker's word.
 
+use fairlead_chaos_markup::BREAK;
+use maud::{Html, html};
+
+use super::{section, table_head};
 use crate::check::{COVERAGE, InvariantId, Verdict};
 use crate::history::external::SCENARIO;
 use crate::report::example::{Part, Shown};
-use crate::report::markup::{Escaped, count, seconds};
+use crate::report::markup::{count, seconds};
 use crate::report::summary::{Guarantee, Summary, Word};
 
 /// It is measured, and can never be violated.
@@ -12,13 +16,10 @@ const LOCK_OVERLAP_NOTE: &str = ". An overlap is no violation: a lease can end b
     fencing tokens make that safe.";
 
 /// What was broken, by what happened first; empty where nothing was.
-pub(super) fn broken(summary: &Summary) -> String {
+pub(super) fn broken(summary: &Summary) -> Html {
     let broken = summary.broken();
-    if broken.is_empty() {
-        return String::new();
-    }
-    let each: Vec<String> = broken.iter().map(|it| violation(it)).collect();
-    format!("<section aria-labelledby=\"broken\">\n<h2 id=\"broken\">Violations</h2>\n{}</section>\n", each.concat())
+    let articles = html! { @for it in &broken { (violation(it)) } };
+    if broken.is_empty() { Html::default() } else { section("broken", "Violations", &articles) }
 }
 
 /// Its name, unless the guarantee's id says the same.
@@ -31,74 +32,49 @@ fn anchor(guarantee: &Guarantee) -> String {
     format!("{}-{}", guarantee.id, guarantee.checker.replace(' ', "-"))
 }
 
-fn violation(guarantee: &Guarantee) -> String {
-    let Some(violation) = guarantee.verdict.violation() else { return String::new() };
-    let rows: Vec<String> = guarantee.example.iter().map(row).collect();
-    let known = match &guarantee.known {
-        Some(why) => format!("<p class=\"soft\">Known bug of this version: {}</p>\n", Escaped(why)),
-        None => String::new(),
-    };
-    let times = if violation.times == 1 { "once".to_owned() } else { format!("{} times", count(violation.times)) };
-    let name = format!("Counter-example for {}", guarantee.id);
-    format!(
-        "<article id=\"{}\">\n<h3><span class=\"bad\">✗ {}</span> {}: {}</h3>\n<p>{}</p>\n\
-         <p class=\"soft\">Violated {times}; first on line {}{}.</p>\n{known}\
-         <table class=\"example stack\" aria-label=\"{name}\"><thead><tr><th scope=\"col\" class=\"n\">Line</th>\
-         <th scope=\"col\" class=\"n\">Time</th><th scope=\"col\">What happened</th></tr></thead><tbody>\n{}</tbody></table>\n</article>\n",
-        Escaped(&anchor(guarantee)),
-        guarantee.id,
-        checker(guarantee),
-        Escaped(guarantee.promise),
-        Escaped(&violation.explanation),
-        violation.first,
-        guarantee.first_at().map(|at| format!(", at {}", seconds(at))).unwrap_or_default(),
-        rows.concat(),
-    )
+fn violation(guarantee: &Guarantee) -> Html {
+    let Some(violation) = guarantee.verdict.violation() else { return Html::default() };
+    html! { article id=(anchor(guarantee)) {
+        h3 { span.bad { "✗ " (guarantee.id) } " " (checker(guarantee)) ": " (guarantee.promise) }
+        p { (violation.explanation) }
+        p.soft {
+            "Violated " @if violation.times == 1 { "once" } @else { (count(violation.times)) " times" }
+            "; first on line " (violation.first) @if let Some(at) = guarantee.first_at() { ", at " (seconds(at)) } "."
+        }
+        @if let Some(why) = &guarantee.known { p.soft { "Known bug of this version: " (why) } }
+        table.example.stack aria-label={ "Counter-example for " (guarantee.id) } {
+            (table_head(&[("Line", true), ("Time", true), ("What happened", false)]))
+            tbody { @for shown in &guarantee.example { (row(shown)) } }
+        }
+    } }
 }
 
-fn row(shown: &Shown) -> String {
+fn row(shown: &Shown) -> Html {
     let (class, mark) = match shown.part {
-        Part::First => (" class=\"first\"", "► "),
-        Part::Evidence => ("", ""),
-        Part::Around => (" class=\"around\"", ""),
+        Part::First => (Some("first"), "► "),
+        Part::Evidence => (None, ""),
+        Part::Around => (Some("around"), ""),
     };
-    format!(
-        "<tr{class}><td class=\"n\">{}</td><td class=\"n\">{}</td><td>{mark}{}</td></tr>\n",
-        shown.line,
-        seconds(shown.at),
-        Escaped(&shown.words)
-    )
+    html! { tr class=[class] { td.n { (shown.line) } td.n { (seconds(shown.at)) } td { (mark) (shown.words) } } }
 }
 
 /// What could not be judged; empty where everything was.
-pub(super) fn doubtful(summary: &Summary) -> String {
-    let unknown = summary.guarantees.iter().filter(|it| it.word == Word::Unknown);
-    let rows: Vec<String> = unknown
-        .map(|it| {
-            format!("<li><strong>{} {}</strong>: {}</li>\n", it.id, checker(it), Escaped(&it.verdict.to_string()))
-        })
-        .collect();
-    if rows.is_empty() {
-        return String::new();
-    }
-    format!(
-        "<section aria-labelledby=\"unknown\">\n<h2 id=\"unknown\">Inconclusive checks</h2>\n<ul>{}</ul>\n</section>\n",
-        rows.concat()
-    )
+pub(super) fn doubtful(summary: &Summary) -> Html {
+    let unknown: Vec<_> = summary.guarantees.iter().filter(|it| it.word == Word::Unknown).collect();
+    let list = html! { ul { @for it in &unknown { li { strong { (it.id) " " (checker(it)) } ": " (it.verdict) } } } };
+    if unknown.is_empty() { Html::default() } else { section("unknown", "Inconclusive checks", &list) }
 }
 
 /// Every checker's word.
-pub(super) fn all(summary: &Summary) -> String {
-    let rows: Vec<String> = summary.guarantees.iter().map(|it| verdict(it, summary.scenario == SCENARIO)).collect();
-    format!(
-        "<section aria-labelledby=\"verdicts\">\n<h2 id=\"verdicts\">Guarantees</h2>\n<table class=\"stack verdicts\"><thead><tr>\
-         <th scope=\"col\">Guarantee</th><th scope=\"col\">Verdict</th><th scope=\"col\">Statement and result</th></tr></thead>\
-         <tbody>\n{}</tbody></table>\n</section>\n",
-        rows.concat()
-    )
+pub(super) fn all(summary: &Summary) -> Html {
+    let table = html! { table.stack.verdicts {
+        (table_head(&[("Guarantee", false), ("Verdict", false), ("Statement and result", false)]))
+        tbody { @for it in &summary.guarantees { (verdict(it, summary.scenario == SCENARIO)) } }
+    } };
+    section("verdicts", "Guarantees", &table)
 }
 
-fn verdict(guarantee: &Guarantee, is_external: bool) -> String {
+fn verdict(guarantee: &Guarantee, is_external: bool) -> Html {
     let (class, said) = match guarantee.word {
         Word::Kept if guarantee.id == LOCK_OVERLAP => ("mute", "– measured"),
         Word::Kept => ("ok", "✓ held"),
@@ -117,15 +93,14 @@ fn verdict(guarantee: &Guarantee, is_external: bool) -> String {
         Verdict::Invalid(violation) => violation.explanation.clone(),
         Verdict::Unknown { why } => why.clone(),
     };
-    let to_first = match guarantee.first() {
-        Some(line) => format!(" <a href=\"#{}\">first on line {line}</a>", Escaped(&anchor(guarantee))),
-        None => String::new(),
-    };
-    format!(
-        "<tr><td><strong>{}</strong> {}</td><td class=\"{class}\">{said}</td><td>{}<br/><span class=\"soft\">{}</span>{to_first}</td></tr>\n",
-        guarantee.id,
-        checker(guarantee),
-        Escaped(guarantee.promise),
-        Escaped(&seen)
-    )
+    html! { tr {
+        td { strong { (guarantee.id) } " " (checker(guarantee)) }
+        td.(class) { (said) }
+        td {
+            (guarantee.promise) (BREAK) span.soft { (seen) }
+            @if let Some(line) = guarantee.first() {
+                " " a href={ "#" (anchor(guarantee)) } { "first on line " (line) }
+            }
+        }
+    } }
 }

@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 
 use fairlead_plane_history::{Event, Role};
+use maud::{Html, html};
 
-use super::{Escaped, duration};
+use super::duration;
 use crate::Report;
 use crate::guarantees::{executions, identities, is_contested, lease_facts};
 use crate::run::{Run, seconds};
@@ -31,12 +32,12 @@ struct Lane {
     duration: u64,
     /// Successes and failures in each column.
     activity: Vec<(u32, u32)>,
-    shapes: String,
+    shapes: Vec<Html>,
 }
 
 impl Lane {
     fn new(duration: u64) -> Lane {
-        Lane { duration: duration.max(1), activity: vec![(0, 0); COLUMNS], shapes: String::new() }
+        Lane { duration: duration.max(1), activity: vec![(0, 0); COLUMNS], shapes: Vec::new() }
     }
 
     fn x(&self, at: u64) -> f64 {
@@ -50,16 +51,17 @@ impl Lane {
     }
 
     fn bar(&mut self, from: u64, to: u64, class: &str, height: u8, title: &str) {
-        let (x, width) = (self.x(from).min(COLUMNS as f64 - 0.5), (self.x(to) - self.x(from)).max(0.5));
-        let title = Escaped(title);
-        self.shapes += &format!(
-            "<rect class=\"{class}\" x=\"{x:.2}\" width=\"{width:.2}\" height=\"{height}\"><title>{title}</title></rect>"
-        );
+        let x = self.x(from).min(COLUMNS as f64 - 0.5);
+        let width = (self.x(to) - self.x(from)).max(0.5);
+        self.shapes.push(html! {
+            rect.(class) x=(format!("{x:.2}")) width=(format!("{width:.2}")) height=(height) { title { (title) } }
+        });
     }
 
-    fn render(&self, name: &str) -> String {
+    fn render(&self, name: &str) -> Html {
         let most = self.activity.iter().map(|(ok, failed)| ok + failed).max().unwrap_or(0).max(1);
-        let (mut good, mut bad) = (String::new(), String::new());
+        let mut good = String::new();
+        let mut bad = String::new();
         for (x, &(ok, failed)) in self.activity.iter().enumerate().filter(|(_, it)| **it != (0, 0)) {
             // The square root keeps light traffic visible beside a burst.
             let height = 1.0 + 6.0 * (f64::from(ok + failed) / f64::from(most)).sqrt();
@@ -68,25 +70,21 @@ impl Lane {
                 bad += &format!("M{x} 10h1v-{:.1}h-1z", (height * f64::from(failed) / f64::from(ok + failed)).max(1.0));
             }
         }
-        format!(
-            "<div class=\"row\"><div class=\"key\">{0}</div><svg class=\"lane\" role=\"img\" aria-label=\"{0}\" viewBox=\"0 0 {COLUMNS} 10\" \
-             preserveAspectRatio=\"none\"><path class=\"f-ok\" d=\"{good}\"/><path class=\"f-bad\" d=\"{bad}\"/>{1}</svg></div>\n",
-            Escaped(name),
-            self.shapes
-        )
+        html! { div.row {
+            div.key { (name) }
+            svg.lane role="img" aria-label=(name) viewBox={ "0 0 " (COLUMNS) " 10" } preserveAspectRatio="none" {
+                path.f-ok d=(good) {} path.f-bad d=(bad) {} @for shape in &self.shapes { (shape) }
+            }
+        } }
     }
 }
 
-pub(super) fn timeline(run: &Run<'_>, report: &Report) -> String {
+pub(super) fn timeline(run: &Run<'_>, report: &Report) -> Html {
     let empty = Lane::new(duration(run.history));
-    let mut html = format!("<h2>Timeline</h2>\n{LEGEND}{}{}", axis(&empty), phases(run, &empty));
     let mut violations = empty.clone();
     for violation in report.results.iter().flat_map(|result| &result.violations) {
         let at = run.at(violation.line.saturating_sub(2));
         violations.bar(at, at, "f-bad", 10, &violation.summary);
-    }
-    if !violations.shapes.is_empty() {
-        html += &violations.render("violations");
     }
     let mut faults = BTreeMap::new();
     for fault in &run.faults {
@@ -98,55 +96,63 @@ pub(super) fn timeline(run: &Run<'_>, report: &Report) -> String {
         let title = format!("{} on {}: {witness}", fault.kind, fault.targets.join(", "));
         faults.entry(fault.kind).or_insert_with(|| empty.clone()).bar(fault.at, fault.end_at, class, 10, &title);
     }
-    html += &group("Faults", faults.iter().map(|(kind, lane)| lane.render(kind)).collect());
-    let (processes, containers) = (processes(run, &empty), containers(run, &empty));
-    for (title, roles) in GROUPS {
-        let names = run
-            .processes
-            .iter()
-            .filter(|(_, log)| log.lives.last().is_some_and(|life| roles.contains(&life.info.role)));
-        let names: Vec<&str> = names.map(|(name, _)| *name).collect();
-        let mut lanes = if roles == [Role::Store] { revisions(run, &empty) } else { String::new() };
-        for name in names.iter().take(LANES_MAX) {
-            lanes.extend(processes.get(name).map(|lane| lane.render(name)));
-            lanes.extend(containers.get(name).map(|lane| lane.render("containers")));
+    let processes = processes(run, &empty);
+    let containers = containers(run, &empty);
+    html! {
+        h2 { "Timeline" }
+        p.legend { @for (class, meaning) in LEGEND { i.(class) {} (meaning) } ". Point at a bar for details." }
+        (axis(&empty))
+        (phases(run, &empty))
+        @if !violations.shapes.is_empty() { (violations.render("violations")) }
+        @if !faults.is_empty() { h3.group { "Faults" } }
+        @for (kind, lane) in &faults { (lane.render(kind)) }
+        @for (title, roles) in GROUPS {
+            @let names = process_names(run, roles);
+            @let is_store = roles == [Role::Store];
+            @if is_store || !names.is_empty() { h3.group { (title) } }
+            @if is_store { (revisions(run, &empty)) }
+            @for name in names.iter().take(LANES_MAX) {
+                @if let Some(lane) = processes.get(name) { (lane.render(name)) }
+                @if let Some(lane) = containers.get(name) { (lane.render("containers")) }
+            }
+            @if names.len() > LANES_MAX { p.soft { "And " (names.len() - LANES_MAX) " more." } }
         }
-        if names.len() > LANES_MAX {
-            lanes += &format!("<p class=\"soft\">And {} more.</p>\n", names.len() - LANES_MAX);
-        }
-        html += &group(title, lanes);
+        (axis(&empty))
     }
-    html + &axis(&empty)
 }
 
-const LEGEND: &str = "<p class=\"legend\"><i class=\"f-ok\"></i>requests, revisions or running containers\
-    <i class=\"f-bad\"></i>failed requests<i class=\"f-lead\"></i>holds the Lease<i class=\"f-warn\"></i>fault\
-    <i class=\"f-unk\"></i>fault without a witness<i class=\"f-pause\"></i>paused<i class=\"f-soft\"></i>down. \
-    Point at a bar for details.</p>\n";
+const LEGEND: [(&str, &str); 7] = [
+    ("f-ok", "requests, revisions or running containers"),
+    ("f-bad", "failed requests"),
+    ("f-lead", "holds the Lease"),
+    ("f-warn", "fault"),
+    ("f-unk", "fault without a witness"),
+    ("f-pause", "paused"),
+    ("f-soft", "down"),
+];
 
-fn group(title: &str, lanes: String) -> String {
-    if lanes.is_empty() { lanes } else { format!("<h3 class=\"group\">{title}</h3>\n{lanes}") }
+fn process_names<'a>(run: &Run<'a>, roles: &[Role]) -> Vec<&'a str> {
+    let processes = run
+        .processes
+        .iter()
+        .filter(|(_, log)| log.incarnations.last().is_some_and(|incarnation| roles.contains(&incarnation.info.role)));
+    processes.map(|(name, _)| *name).collect()
 }
 
-fn axis(lane: &Lane) -> String {
-    let ticks: String = (0..=4).map(|tick| format!("<span>{}</span>", seconds(lane.duration / 4 * tick))).collect();
-    format!("<div class=\"axis\"><span></span><div>{ticks}</div></div>\n")
+fn axis(lane: &Lane) -> Html {
+    html! { div.axis { span {} div { @for tick in 0..=4 { span { (seconds(lane.duration / 4 * tick)) } } } } }
 }
 
-fn phases(run: &Run<'_>, lane: &Lane) -> String {
-    let spans = run.events().filter_map(|(_, at, event)| match event {
-        Event::Phase(phase) => {
-            Some(format!("<span style=\"left:{:.2}%\">{phase:?}</span>", lane.x(at) * 100.0 / COLUMNS as f64))
-        }
-        _ => None,
-    });
-    format!(
-        "<div class=\"row\"><div class=\"key\">phase</div><div class=\"strip\">{}</div></div>\n",
-        spans.collect::<String>()
-    )
+fn phases(run: &Run<'_>, lane: &Lane) -> Html {
+    html! { div.row {
+        div.key { "phase" }
+        div.strip { @for (_, at, event) in run.events() { @if let Event::Phase(phase) = event {
+            span style=(format!("left:{:.2}%", lane.x(at) * 100.0 / COLUMNS as f64)) { (format!("{phase:?}")) }
+        } } }
+    } }
 }
 
-fn revisions(run: &Run<'_>, empty: &Lane) -> String {
+fn revisions(run: &Run<'_>, empty: &Lane) -> Html {
     let mut lane = empty.clone();
     for (_, at, event) in run.events() {
         match event {
@@ -164,13 +170,14 @@ fn revisions(run: &Run<'_>, empty: &Lane) -> String {
 fn processes<'a>(run: &'a Run<'a>, empty: &Lane) -> BTreeMap<&'a str, Lane> {
     let mut lanes = BTreeMap::new();
     for (&name, log) in &run.processes {
-        let (mut lane, mut down_since) = (empty.clone(), 0);
-        for life in &log.lives {
-            lane.bar(down_since, run.at(life.start), "f-soft", 10, "down");
-            life.pauses
-                .iter()
-                .for_each(|&(from, to)| lane.bar(run.at(from), run.at(to.min(life.end)), "f-pause", 10, "paused"));
-            down_since = run.at(life.end);
+        let mut lane = empty.clone();
+        let mut down_since = 0;
+        for incarnation in &log.incarnations {
+            lane.bar(down_since, run.at(incarnation.start), "f-soft", 10, "down");
+            incarnation.pauses.iter().for_each(|&(from, to)| {
+                lane.bar(run.at(from), run.at(to.min(incarnation.end)), "f-pause", 10, "paused")
+            });
+            down_since = run.at(incarnation.end);
         }
         if down_since < lane.duration {
             lane.bar(down_since, u64::MAX, "f-soft", 10, "down");

@@ -7,34 +7,16 @@ mod page;
 #[cfg(test)]
 mod report_test;
 
-use std::fmt;
-
+use fairlead_chaos_markup::junit::{Case, Outcome, Suite};
 use fairlead_plane_history::History;
 use serde_json::{Value, json};
 
-pub use page::{html, html_with_section};
+pub use page::html;
 
 use crate::run::seconds;
 use crate::{Checked, Report, Status, Verdict, Violation};
 
-/// Text that is safe in an element or a quoted attribute, in HTML and XML.
-struct Escaped<'a>(&'a str);
-
-impl fmt::Display for Escaped<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.chars().try_for_each(|c| match c {
-            '&' | '<' | '>' | '"' | '\'' => write!(f, "&#{};", u32::from(c)),
-            _ => write!(f, "{}", printable(c)),
-        })
-    }
-}
-
-/// Makes text safe in an element or a quoted attribute, in HTML and XML.
-pub fn escaped(text: &str) -> impl fmt::Display {
-    Escaped(text)
-}
-
-/// Replaces what XML forbids or a terminal would interpret.
+/// Replaces what a terminal would interpret.
 pub(crate) fn printable(c: char) -> char {
     if c != '\n' && c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}') { '\u{fffd}' } else { c }
 }
@@ -131,31 +113,22 @@ pub fn json(history: &History, report: &Report) -> String {
 
 /// The report as JUnit XML, with a test case for each guarantee. An inconclusive one is an error.
 pub fn junit(history: &History, report: &Report) -> String {
-    let scenario = Escaped(&history.header.scenario);
-    let cases = report.results.iter().map(|it| {
+    let case = |it: &Checked| {
         let outcome = match (it.status, it.violations.first()) {
-            (_, Some(first)) => {
-                format!("<failure message=\"{}\">{}</failure>", Escaped(&first.summary), Escaped(&chain_text(first)))
-            }
-            (Status::Inconclusive, _) => format!("<error message=\"{}\"/>", Escaped(&it.notes.join("; "))),
-            (Status::NotExercised, _) => "<skipped message=\"not exercised\"/>".to_owned(),
-            _ => String::new(),
+            (_, Some(first)) => Outcome::Failure(first.summary.clone(), chain_text(first)),
+            (Status::Inconclusive, _) => Outcome::Error(it.notes.join("; "), String::new()),
+            (Status::NotExercised, _) => Outcome::Skipped("not exercised".to_owned()),
+            _ => Outcome::Passed,
         };
-        format!(
-            "<testcase classname=\"chaos.plane.{scenario}\" name=\"{} {}\">{outcome}</testcase>\n",
-            it.guarantee.id, it.guarantee.name
-        )
-    });
-    let [failures, errors, skipped] =
-        [Status::Violated, Status::Inconclusive, Status::NotExercised].map(|it| count(report, it));
-    let (tests, time) = (report.results.len(), duration(history) as f64 / 1e9);
-    let counts = format!(
-        "tests=\"{tests}\" failures=\"{failures}\" errors=\"{errors}\" skipped=\"{skipped}\" time=\"{time:.3}\""
-    );
-    format!(
-        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites {counts}>\n\
-         <testsuite name=\"chaos {scenario} seed {}\" {counts}>\n{}</testsuite>\n</testsuites>\n",
-        history.header.seed,
-        cases.collect::<String>()
-    )
+        Case::new(format!("{} {}", it.guarantee.id, it.guarantee.name), outcome)
+    };
+    let header = &history.header;
+    let suite = Suite {
+        name: &format!("chaos {} seed {}", header.scenario, header.seed),
+        class: &format!("chaos.plane.{}", header.scenario),
+        seconds: Some(duration(history) as f64 / 1e9),
+        properties: &[],
+        cases: report.results.iter().map(case).collect(),
+    };
+    suite.xml()
 }

@@ -1,36 +1,22 @@
 //! The HTML page: verdict, violations with their chains, timeline, guarantees and faults. It has no scripts.
 
+use fairlead_chaos_markup::{BREAK, document};
 use fairlead_plane_history::History;
+use maud::{Html, html};
 
-use super::{Escaped, count, duration, lanes};
+use super::{count, duration, lanes};
 use crate::run::{Run, seconds};
 use crate::{Checked, Report, Status, Verdict, Violation};
 
-const STYLE: &str = concat!(
-    include_str!("../../../../../tools/dashboard/assets/base.css"),
-    include_str!("../../../../report.css"),
-    include_str!("style.css")
-);
-
-/// The report as a self-contained HTML page.
-pub fn html(history: &History, report: &Report) -> String {
-    html_with_section(history, report, "")
-}
-
-/// The page of [`html`], which ends with `section`. That is markup, whose text the caller has escaped.
-pub fn html_with_section(history: &History, report: &Report, section: &str) -> String {
-    let (run, header) = (Run::new(history), &history.header);
-    let body = [heading(&run, report), problems(report), lanes::timeline(&run, report), table(report), faults(&run)];
-    format!(
-        "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\"/>\n\
-         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\"/>\n\
-         <meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'\"/>\n\
-         <title>{}: {}, seed {}</title>\n<style>\n{STYLE}</style>\n</head>\n<body>\n{}</body>\n</html>\n",
-        report.verdict.as_str(),
-        Escaped(&header.scenario),
-        header.seed,
-        body.concat() + section
-    )
+/// The report as a self-contained HTML page, which ends with `appendix`.
+pub fn html(history: &History, report: &Report, appendix: Option<Html>) -> String {
+    let run = Run::new(history);
+    let title = format!("{}: {}, seed {}", report.verdict.as_str(), history.header.scenario, history.header.seed);
+    let body = html! {
+        (heading(&run, report)) (problems(report)) (lanes::timeline(&run, report)) (table(report)) (faults(&run))
+        (appendix.unwrap_or_default())
+    };
+    document(&title, include_str!("style.css"), &body)
 }
 
 /// An argument as a POSIX shell reads it.
@@ -41,7 +27,7 @@ fn quoted(argument: &str) -> String {
     }
 }
 
-fn heading(run: &Run<'_>, report: &Report) -> String {
+fn heading(run: &Run<'_>, report: &Report) -> Html {
     let header = &run.history.header;
     let (class, verdict) = match report.verdict {
         Verdict::Pass => ("ok", "✓ passed"),
@@ -66,113 +52,96 @@ fn heading(run: &Run<'_>, report: &Report) -> String {
             ),
         ),
     ];
-    let facts = facts.map(|(name, value)| format!("<div><dt>{name}</dt><dd>{value}</dd></div>")).concat();
     let targets: Vec<_> = header.targets.iter().map(|(component, program)| format!("{component}: {program}")).collect();
     let command: Vec<_> = header.argv.iter().map(|argument| quoted(argument)).collect();
-    let command =
-        if command.is_empty() { String::new() } else { format!("<pre>{}</pre>\n", Escaped(&command.join(" "))) };
     let cause = report.likeliest_cause().filter(|_| run.is_external());
-    let cause = cause.map(|cause| format!("<p><b>Likeliest cause:</b> {}</p>\n", Escaped(&cause))).unwrap_or_default();
-    format!(
-        "<header>\n<p><span class=\"pill {class}\">{verdict}</span></p>\n<h1>{}</h1>\n{cause}<p class=\"soft\">{}</p>\n\
-         <dl class=\"facts\">{facts}</dl>\n{command}</header>\n",
-        Escaped(&header.scenario),
-        Escaped(&targets.join(" · ")),
-    )
+    html! { header {
+        p { span.pill.(class) { (verdict) } }
+        h1 { (header.scenario) }
+        @if let Some(cause) = cause { p { b { "Likeliest cause:" } " " (cause) } }
+        p.soft { (targets.join(" · ")) }
+        dl.facts { @for (name, value) in facts { div { dt { (name) } dd { (value) } } } }
+        @if !command.is_empty() { pre { (command.join(" ")) } }
+    } }
 }
 
-fn chain(violation: &Violation, is_open: bool) -> String {
-    let rows = violation.chain.iter().map(|link| {
-        let class = if link.line == violation.line { " class=\"wrong\"" } else { "" };
-        format!(
-            "<tr{class}><td class=\"n\">{}</td><td class=\"n soft\">line {}</td><td class=\"text\">{}</td></tr>\n",
-            seconds(link.at),
-            link.line,
-            Escaped(&link.text)
-        )
-    });
-    format!(
-        "<details{}><summary>{}</summary>\n<table>\n{}</table></details>\n",
-        if is_open { " open=\"open\"" } else { "" },
-        Escaped(&violation.summary),
-        rows.collect::<String>()
-    )
+fn chain(violation: &Violation, is_open: bool) -> Html {
+    html! { details open=[is_open.then_some("open")] {
+        summary { (violation.summary) }
+        table { @for link in &violation.chain { tr class=[(link.line == violation.line).then_some("wrong")] {
+            td.n { (seconds(link.at)) } td.n.soft { "line " (link.line) } td.text { (link.text) }
+        } } }
+    } }
 }
 
-fn problems(report: &Report) -> String {
-    let section = |status, title: &str, body: fn(&Checked) -> String| {
-        let parts = report.results.iter().filter(|it| it.status == status).map(|it| {
-            let (name, id, statement) = (it.guarantee.name, it.guarantee.id, Escaped(it.guarantee.statement));
-            format!(
-                "<h3 id=\"{name}\">{name} <span class=\"soft\">{id}</span></h3>\n<p class=\"soft\">{statement}</p>\n{}",
-                body(it)
-            )
-        });
-        let parts: String = parts.collect();
-        if parts.is_empty() { parts } else { format!("<h2>{title}</h2>\n{parts}") }
-    };
-    let violated = section(Status::Violated, "Violations", |it| {
-        let chains: String = it.violations.iter().enumerate().map(|(index, it)| chain(it, index == 0)).collect();
-        match it.violation_count - it.violations.len() as u64 {
-            0 => chains,
-            more => format!("{chains}<p class=\"soft\">And {more} more.</p>\n"),
+fn problems(report: &Report) -> Html {
+    let section = |status, title: &str, body: fn(&Checked) -> Html| {
+        html! {
+            @if count(report, status) > 0 { h2 { (title) } }
+            @for it in report.results.iter().filter(|it| it.status == status) {
+                h3 id=(it.guarantee.name) { (it.guarantee.name) " " span.soft { (it.guarantee.id) } }
+                p.soft { (it.guarantee.statement) }
+                (body(it))
+            }
         }
-    });
-    let doubts = |it: &Checked| it.notes.iter().map(|note| format!("<p>{}</p>\n", Escaped(note))).collect();
-    violated + &section(Status::Inconclusive, "Inconclusive", doubts)
+    };
+    let chains = |it: &Checked| {
+        let more = it.violation_count - it.violations.len() as u64;
+        html! {
+            @for (index, violation) in it.violations.iter().enumerate() { (chain(violation, index == 0)) }
+            @if more > 0 { p.soft { "And " (more) " more." } }
+        }
+    };
+    let notes = |it: &Checked| html! { @for note in &it.notes { p { (note) } } };
+    html! { (section(Status::Violated, "Violations", chains)) (section(Status::Inconclusive, "Inconclusive", notes)) }
 }
 
-fn table(report: &Report) -> String {
-    let row = |it: &Checked| {
-        let (name, status) = (it.guarantee.name, it.status.as_str());
-        let status = match it.status {
-            Status::Held => format!("<span class=\"ok\">✓ {status}</span>"),
-            Status::Violated => format!("<a class=\"bad\" href=\"#{name}\">✗ {status}</a>"),
-            Status::Inconclusive => format!("<a class=\"unk\" href=\"#{name}\">? {status}</a>"),
-            Status::NotExercised => format!("<span class=\"soft\">{status}</span>"),
-        };
-        let notes: String =
-            it.notes.iter().map(|note| format!("<br/><span class=\"soft\">{}</span>", Escaped(note))).collect();
-        format!(
-            "<tr><td class=\"name\">{status}</td><td class=\"name\">{}</td><td class=\"name\">{name}</td><td class=\"n\">{}</td><td class=\"text\">{}{notes}</td></tr>\n",
-            it.guarantee.id,
-            it.cases,
-            Escaped(it.guarantee.statement)
-        )
-    };
+fn row(checked: &Checked) -> Html {
+    let name = checked.guarantee.name;
+    let status = checked.status.as_str();
+    html! { tr {
+        td.name { @match checked.status {
+            Status::Held => { span.ok { "✓ " (status) } },
+            Status::Violated => { a.bad href={ "#" (name) } { "✗ " (status) } },
+            Status::Inconclusive => { a.unk href={ "#" (name) } { "? " (status) } },
+            Status::NotExercised => { span.soft { (status) } },
+        } }
+        td.name { (checked.guarantee.id) }
+        td.name { (name) }
+        td.n { (checked.cases) }
+        td.text { (checked.guarantee.statement) @for note in &checked.notes { (BREAK) span.soft { (note) } } }
+    } }
+}
+
+fn table(report: &Report) -> Html {
     let table = |is_exercised: bool| {
-        let rows: String =
-            report.results.iter().filter(|it| (it.status != Status::NotExercised) == is_exercised).map(row).collect();
-        let head = "<tr><th>Result</th><th>Id</th><th>Guarantee</th><th class=\"n\">Cases</th><th>Statement</th></tr>";
-        format!("<div class=\"wide\"><table>\n{head}\n{rows}</table></div>\n")
+        let results = report.results.iter().filter(|it| (it.status != Status::NotExercised) == is_exercised);
+        html! { div.wide { table {
+            tr { th { "Result" } th { "Id" } th { "Guarantee" } th.n { "Cases" } th { "Statement" } }
+            @for checked in results { (row(checked)) }
+        } } }
     };
-    let idle = count(report, Status::NotExercised);
-    format!(
-        "<h2>Guarantees</h2>\n{}<details><summary>{idle} not exercised by this run</summary>\n{}</details>\n",
-        table(true),
-        table(false)
-    )
+    html! {
+        h2 { "Guarantees" }
+        (table(true))
+        details { summary { (count(report, Status::NotExercised)) " not exercised by this run" } (table(false)) }
+    }
 }
 
-fn faults(run: &Run<'_>) -> String {
-    let rows = run.faults.iter().map(|fault| {
-        let lasted = if fault.end_at == u64::MAX { "not healed".to_owned() } else { seconds(fault.end_at.saturating_sub(fault.at)) };
-        let witness = match fault.witnesses.is_empty() {
-            true => "<span class=\"unk\">none</span>".to_owned(),
-            false => Escaped(&fault.witnesses.join("; ")).to_string(),
-        };
-        format!(
-            "<tr><td class=\"n\">{}</td><td class=\"n\">{lasted}</td><td class=\"name\">{}</td><td>{}</td><td>{witness}</td></tr>\n",
-            seconds(fault.at), Escaped(fault.kind), Escaped(&fault.targets.join(", "))
-        )
-    });
-    let head =
-        "<tr><th class=\"n\">Start</th><th class=\"n\">Lasted</th><th>Fault</th><th>Targets</th><th>Witness</th></tr>";
-    match run.faults.is_empty() {
-        true => String::new(),
-        false => format!(
-            "<h2>Faults</h2>\n<div class=\"wide\"><table>\n{head}\n{}</table></div>\n",
-            rows.collect::<String>()
-        ),
-    }
+fn faults(run: &Run<'_>) -> Html {
+    html! { @if !run.faults.is_empty() {
+        h2 { "Faults" }
+        div.wide { table {
+            tr { th.n { "Start" } th.n { "Lasted" } th { "Fault" } th { "Targets" } th { "Witness" } }
+            @for fault in &run.faults { tr {
+                td.n { (seconds(fault.at)) }
+                td.n {
+                    @if fault.end_at == u64::MAX { "not healed" } @else { (seconds(fault.end_at.saturating_sub(fault.at))) }
+                }
+                td.name { (fault.kind) }
+                td { (fault.targets.join(", ")) }
+                td { @if fault.witnesses.is_empty() { span.unk { "none" } } @else { (fault.witnesses.join("; ")) } }
+            } }
+        } }
+    } }
 }

@@ -50,7 +50,7 @@ fn formats_agree_on_the_verdict() {
     assert_eq!(summary["guarantees"].as_array().unwrap().iter().filter(|it| it["status"] == "violated").count(), 1);
     let xml = junit(&history, &report);
     assert!(xml.contains("failures=\"1\" errors=\"1\"") && xml.matches("<failure ").count() == 1, "{xml}");
-    let page = html(&history, &report);
+    let page = html(&history, &report, None);
     for part in [
         "✗ violated",
         "href=\"#replica-set-bounded\"",
@@ -67,8 +67,8 @@ fn formats_agree_on_the_verdict() {
 fn text_from_the_history_stays_text() {
     let history = doubled("<script x=\"1\">\u{1b}'");
     let report = check(&history);
-    for document in [html(&history, &report), junit(&history, &report)] {
-        assert!(document.contains("&#60;script x=&#34;1&#34;&#62;"));
+    for document in [html(&history, &report, None), junit(&history, &report)] {
+        assert!(document.contains("&lt;script x=&quot;1&quot;&gt;"));
         assert!(!document.contains("<script") && !document.contains('\u{1b}'));
     }
     assert!(!report.text().contains('\u{1b}'));

@@ -16,6 +16,5 @@ pub(super) fn table(history: &History) -> Table {
 
 /// The page of any run. That of a run on an external cluster has the table.
 pub(crate) fn html(history: &History, checked: &Report) -> String {
-    let section = if history.header.scenario == EXTERNAL { table(history).html() } else { String::new() };
-    report::html_with_section(history, checked, &section)
+    report::html(history, checked, (history.header.scenario == EXTERNAL).then(|| table(history).html()))
 }

@@ -45,7 +45,6 @@ pub(crate) struct Case {
 
 /// The results that `chaos run controller` has left in a directory.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Report {
     schema: u32,
     subject: String,
