@@ -66,7 +66,9 @@ fn check_response(evidence: &Evidence<'_>, op: &Op<'_>, findings: &mut Findings)
 
 /// Compares the events of a watch over all keys with the changes from its start revision up to `to`.
 fn check_events(evidence: &Evidence<'_>, run: &Run<'_>, to: i64, findings: &mut Findings) {
-    let (store, from, member) = (&evidence.settled.store, run.open.from, run.open.member);
+    let store = &evidence.settled.store;
+    let from = run.open.from;
+    let member = run.open.member;
     let mut wrong = |mark: Mark, problem: String| {
         findings.broken(mark, &[run.opened.line], || format!("restored member {member} {problem}"));
     };
@@ -97,7 +99,8 @@ fn check_events(evidence: &Evidence<'_>, run: &Run<'_>, to: i64, findings: &mut 
         let previous = (revision > from).then(|| (event.previous(), store.get(key, revision - 1)));
         for (has, expected) in [(value, store.get(key, revision))].into_iter().chain(previous) {
             if has != expected {
-                let (has, expected) = (told_key(has, key), told_key(expected, key));
+                let has = told_key(has, key);
+                let expected = told_key(expected, key);
                 wrong(mark, format!("has {has} in the event of revision {revision}, the history has {expected}"));
             }
         }

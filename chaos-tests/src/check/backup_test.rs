@@ -8,7 +8,8 @@ const RESTORED: u64 = RESTORED_FROM;
 
 /// Key `a` as the put at a revision leaves it.
 fn version(revision: i64) -> KeyValue {
-    let (key, value) = ("a".into(), format!("v{revision}"));
+    let key = "a".into();
+    let value = format!("v{revision}");
     KeyValue { key, value, create_revision: 2, mod_revision: revision, version: revision - 1, lease: 0 }
 }
 
@@ -57,7 +58,8 @@ fn history(case: Case) -> History {
         events.push(Event::Entry(Entry { member: 1, index: op, term: 1, revision: None, changes }));
     }
     let request = Request::Range(Range { key: "a".into(), revision: 3, ..Range::default() });
-    let (key, end) = ("\0".into(), Some("\0".into()));
+    let key = "\0".into();
+    let end = Some("\0".into());
     events.extend([
         member(MemberStep::Status { applied: 0, revision: 4, term: 0 }),
         Event::Invoke(Invoke { op: 9, client: 2, member: RESTORED, request }),
@@ -73,7 +75,9 @@ fn history(case: Case) -> History {
         watch(WatchStep::Events(Batch { revision: 4, fragment: false, events: case.events })),
         member(MemberStep::Ended { expected: case.survives, status: "exit status 1".into() }),
     ]);
-    let (target, version, limits) = ("hand".into(), "0".into(), Limits::default());
+    let target = "hand".into();
+    let version = "0".into();
+    let limits = Limits::default();
     let header =
         Header { schema: SCHEMA, seed: 0, target, version, argv: vec![], members: vec![1], limits, plan: None };
     History::from_events(header, (1..).zip(events).collect()).unwrap()

@@ -61,11 +61,13 @@ fn continued(before: &Evidence<'_>, own: &[Record], bump: i64) -> Vec<Record> {
     if !before.log.usable() {
         records.extend(surviving_watches(before, backup, saved.revision));
     }
-    let (at, line) = (own[0].at, own[0].line);
+    let at = own[0].at;
+    let line = own[0].line;
     let mut log = surviving_log(before, saved.revision);
     if bump > 0 {
         // To the checkers a bump is a jump of the revision and a compaction.
-        let (revision, op) = (saved.revision.saturating_add(bump), INVENTED_FROM + u64::from(line));
+        let revision = saved.revision.saturating_add(bump);
+        let op = INVENTED_FROM + u64::from(line);
         let request = Request::Compact(Compact { revision, physical: false });
         for change in [Change::Other(REVISION_BUMP.to_owned()), Change::Apply(request.clone())] {
             let index = log.last().map_or(0, |(_, entry)| entry.index + 1);

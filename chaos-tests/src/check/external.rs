@@ -11,7 +11,7 @@ mod events;
 mod expiry;
 mod requests;
 
-pub(crate) use calm::Calm;
+pub(crate) use calm::FaultFreeClock;
 pub(crate) use requests::NEVER_SUCCEEDED;
 
 use super::Checker;
@@ -32,7 +32,8 @@ pub(super) fn verdict(checker: &Checker, evidence: &Evidence<'_>, external: &Ext
     if let Some(reason) = out_of_reach(checker.invariant, external) {
         return Verdict::Valid { judged: 0, note: Some(reason.to_owned()) };
     }
-    let (usual, calm) = (|| (checker.check)(evidence), || Calm::of(evidence));
+    let usual = || (checker.check)(evidence);
+    let calm = || FaultFreeClock::of(evidence);
     let mut verdict = match (checker.invariant.0, bound(external)) {
         (12, Some(bound)) => requests::check(evidence, &calm(), bound).and(liveness(evidence)),
         (12, None) => liveness(evidence),
@@ -80,7 +81,7 @@ pub(crate) fn table(history: &History) -> Option<Table> {
         let samples: Vec<_> = attempts.iter().filter(|it| it.kind == kind).map(|it| it.sample).collect();
         rows.push(Row::new(&kind.to_string(), &samples));
     }
-    rows.push(Row::new("watch event", &events::samples(&evidence, &Calm::of(&evidence), bound)));
+    rows.push(Row::new("watch event", &events::samples(&evidence, &FaultFreeClock::of(&evidence), bound)));
     rows.push(Row::new("lease expiry, after the TTL", &expiry::samples(&evidence)));
     Some(Table::new(rows))
 }

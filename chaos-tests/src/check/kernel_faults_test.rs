@@ -12,7 +12,9 @@ fn verdict(checker: &str, kind: &str, figures: Figures, mut events: Vec<(u64, Ev
         fault(1, FaultStep::Applied { members: vec![], figures: Figures::new() }),
         fault(60_000, FaultStep::Witnessed { figures: Figures::new() }),
     ]);
-    let (target, version, limits) = ("fairlead".into(), "0".into(), Limits::default());
+    let target = "fairlead".into();
+    let version = "0".into();
+    let limits = Limits::default();
     let header =
         Header { schema: SCHEMA, seed: 0, target, version, argv: vec![], members: vec![1], limits, plan: None };
     let events = events.into_iter().map(|(at_ms, event)| (at_ms * 1_000_000, event)).collect();
@@ -33,9 +35,11 @@ fn a_later_term_is_a_violation_only_while_the_preferred_member_is_cut_off() {
 /// Two rounds of renewals of 15 leases, `pause_ms` apart, with syncs of 100 ms. The first `kept` leases keep their keys.
 fn renewals(renewal_ms: u64, pause_ms: u64, kept: i64) -> Verdict {
     let key = |lease| format!("{}{lease}", incident::RENEWED_KEYS);
-    let (mut events, mut now) = (Vec::new(), 10);
+    let mut events = Vec::new();
+    let mut now = 10;
     let mut call = |wait_ms: u64, takes_ms: u64, request, answer| {
-        let (op, response) = (events.len() as u64, Answered { revision: 16, term: 1, answer });
+        let op = events.len() as u64;
+        let response = Answered { revision: 16, term: 1, answer };
         events.push((now + wait_ms, Event::Invoke(Invoke { op, client: 1, member: 1, request })));
         now += wait_ms + takes_ms;
         events.push((now, Event::Return(Return { op, outcome: Outcome::Ok(response) })));

@@ -18,12 +18,14 @@ pub(super) fn auth(evidence: &Evidence<'_>) -> Verdict {
 }
 
 fn check(evidence: &Evidence<'_>, prefix: &str, what: &str) -> Verdict {
-    let (registers, mut findings) = (&evidence.registers, Findings::default());
+    let registers = &evidence.registers;
+    let mut findings = Findings::default();
     let listings = registers.listings(prefix);
     let written: Vec<String> = registers.under(prefix).map(|(name, _)| format!("{prefix}{name}")).collect();
     for listing in &listings {
         findings.judged();
-        let (op, member) = (&listing.op, listing.op.member);
+        let op = &listing.op;
+        let member = listing.op.member;
         if let Some(key) = listing.repeated {
             findings.broken(listing.returned, &[op.invoked.line], || {
                 format!("the {what} of member {member} has {key} twice")
@@ -31,7 +33,8 @@ fn check(evidence: &Evidence<'_>, prefix: &str, what: &str) -> Verdict {
         }
         let keys: BTreeSet<&str> = written.iter().map(String::as_str).chain(listing.shown.keys().copied()).collect();
         for key in keys {
-            let (shown, possible) = (listing.shown.get(key).copied(), registers.possible(key, op));
+            let shown = listing.shown.get(key).copied();
+            let possible = registers.possible(key, op);
             if !possible.contains(&shown) {
                 findings.broken(listing.returned, &registers.lines([key], op), || {
                     format!("the {what} of member {member} has {key} = {shown:?}; the changes allow {possible:?}")

@@ -21,7 +21,8 @@ pub(super) fn learner(evidence: &Evidence<'_>) -> Verdict {
 }
 
 pub(super) fn removed(evidence: &Evidence<'_>) -> Verdict {
-    let (registers, mut findings) = (&evidence.registers, Findings::default());
+    let registers = &evidence.registers;
+    let mut findings = Findings::default();
     let lists = registers.listings(MEMBERS);
     for (name, writes) in registers.under(ROLE) {
         let removals = || writes[1..].iter().filter(|write| write.value.is_none());

@@ -47,7 +47,7 @@ use std::time::{Duration, Instant};
 
 use evidence::Evidence;
 pub(crate) use evidence::{Op, Run, operations, runs};
-pub(crate) use external::{Calm, NEVER_SUCCEEDED, promise as external_promise, rejected_unknowns, table};
+pub(crate) use external::{FaultFreeClock, NEVER_SUCCEEDED, promise as external_promise, rejected_unknowns, table};
 pub(crate) use lease::kept::EXPIRED_EARLY;
 pub(crate) use liveness::ELECTIONS_MAX;
 pub use verdict::{COUNTER_EXAMPLE_MAX, COVERAGE, InvariantId, Judged, Verdict, Violation};

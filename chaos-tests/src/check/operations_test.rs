@@ -6,7 +6,7 @@ use crate::history::*;
 
 /// A history of three members that is written one operation after the other.
 #[derive(Clone, Default)]
-struct Story {
+struct HistoryBuilder {
     events: Vec<Event>,
     ops: u64,
     revision: i64,
@@ -37,57 +37,59 @@ fn get(key: &str) -> Request {
     Request::Range(Range { key: key.into(), ..Range::default() })
 }
 
-impl Story {
+impl HistoryBuilder {
     fn begin(&mut self, member: u64, request: Request) -> u64 {
         self.ops += 1;
         self.events.push(Event::Invoke(Invoke { op: self.ops, client: self.ops, member, request }));
         self.ops
     }
 
-    fn finish(mut self, op: u64, outcome: Outcome) -> Story {
+    fn finish(mut self, op: u64, outcome: Outcome) -> HistoryBuilder {
         self.events.push(Event::Return(Return { op, outcome }));
         self
     }
 
-    fn call(mut self, member: u64, request: Request, outcome: Outcome) -> Story {
+    fn call(mut self, member: u64, request: Request, outcome: Outcome) -> HistoryBuilder {
         let op = self.begin(member, request);
         self.finish(op, outcome)
     }
 
-    fn try_set(self, register: &str, value: Option<&str>, outcome: Outcome) -> Story {
+    fn try_set(self, register: &str, value: Option<&str>, outcome: Outcome) -> HistoryBuilder {
         self.call(ADMIN_FROM + 1, change([(register.to_owned(), value)]), outcome)
     }
 
-    fn set(self, register: &str, value: Option<&str>) -> Story {
+    fn set(self, register: &str, value: Option<&str>) -> HistoryBuilder {
         self.try_set(register, value, ok(0, Answer::Done))
     }
 
-    fn list(self, member: u64, prefix: &str, shown: &[(String, String)]) -> Story {
+    fn list(self, member: u64, prefix: &str, shown: &[(String, String)]) -> HistoryBuilder {
         self.call(ADMIN_FROM + member, listing(prefix), ok(0, listed(shown.to_vec())))
     }
 
-    fn login(self, password: &str, succeeded: bool) -> Story {
+    fn login(self, password: &str, succeeded: bool) -> HistoryBuilder {
         let answer = Answer::Txn(TxnDone { succeeded, answers: vec![] });
         self.call(ADMIN_FROM + 1, admin::login("u", password), ok(0, answer))
     }
 
-    fn end(mut self) -> Story {
+    fn end(mut self) -> HistoryBuilder {
         self.events.push(Event::Phase(Phase::End));
         self
     }
 
     /// An acknowledged put of a new key, with its log entry.
-    fn put(mut self, key: &str) -> Story {
+    fn put(mut self, key: &str) -> HistoryBuilder {
         (self.revision, self.index) = (self.revision.max(1) + 1, self.index + 1);
-        let (request, revision) =
-            (Request::Put(Put { key: key.into(), value: key.into(), ..Put::default() }), self.revision);
+        let request = Request::Put(Put { key: key.into(), value: key.into(), ..Put::default() });
+        let revision = self.revision;
         let changes = vec![Change::Apply(request.clone())];
         self.events.push(Event::Entry(Entry { member: 1, index: self.index, term: 1, revision: None, changes }));
         self.call(1, request, ok(revision, Answer::Put(PutDone::default())))
     }
 
     fn verdict(&self, checker: &str) -> Verdict {
-        let (target, version, limits) = ("hand".into(), "0".into(), Limits::default());
+        let target = "hand".into();
+        let version = "0".into();
+        let limits = Limits::default();
         let header = Header {
             schema: SCHEMA,
             seed: 0,
@@ -116,9 +118,9 @@ impl Story {
 }
 
 /// User `u` may read its key.
-fn permitted() -> Story {
-    let story = Story::default().set("password/u", Some("first")).set("auth/permission/u", Some("READ"));
-    story.set("auth/grant/u", Some(SET)).set(AUTH_ENABLED, Some(SET))
+fn permitted() -> HistoryBuilder {
+    let builder = HistoryBuilder::default().set("password/u", Some("first")).set("auth/permission/u", Some("READ"));
+    builder.set("auth/grant/u", Some(SET)).set(AUTH_ENABLED, Some(SET))
 }
 
 #[test]
@@ -172,13 +174,14 @@ fn only_the_present_password_logs_in() {
 
 #[test]
 fn members_end_with_the_same_auth_state() {
-    let (with, without) = ([("auth/user/u".to_owned(), SET.to_owned())], []);
-    let two = |story: Story| story.end().list(1, AUTH, &with).list(2, AUTH, &with);
-    let added = || two(Story::default().set("auth/user/u", Some(SET)));
+    let with = [("auth/user/u".to_owned(), SET.to_owned())];
+    let without = [];
+    let two = |builder: HistoryBuilder| builder.end().list(1, AUTH, &with).list(2, AUTH, &with);
+    let added = || two(HistoryBuilder::default().set("auth/user/u", Some(SET)));
     added().list(3, AUTH, &with).passes("auth state");
     added().list(3, AUTH, &without).violates("auth state", "auth/user/u = None");
     assert!(matches!(added().verdict("auth state"), Verdict::Unknown { .. }), "member 3 is missing");
-    let perhaps_added = two(Story::default().try_set("auth/user/u", Some(SET), unknown()));
+    let perhaps_added = two(HistoryBuilder::default().try_set("auth/user/u", Some(SET), unknown()));
     perhaps_added.list(3, AUTH, &without).violates("auth state", "different");
 }
 
@@ -188,8 +191,12 @@ fn members(roles: &[(u64, &str)]) -> Vec<(String, String)> {
     roles.iter().flat_map(both).collect()
 }
 
-fn remove_3(outcome: Outcome) -> Story {
-    Story::default().call(ADMIN_FROM + 1, change([(register(ROLE, 3), None), (register(PEER_URL, 3), None)]), outcome)
+fn remove_3(outcome: Outcome) -> HistoryBuilder {
+    HistoryBuilder::default().call(
+        ADMIN_FROM + 1,
+        change([(register(ROLE, 3), None), (register(PEER_URL, 3), None)]),
+        outcome,
+    )
 }
 
 #[test]
@@ -219,12 +226,16 @@ fn removed_or_wiped_member_serves_nothing() {
     assert!(remove_3(unknown()).call(3, get("a"), served()).verdict("removed").is_valid());
     let listed = remove_3(unknown()).list(1, MEMBERS, &members(&[(1, VOTER), (2, VOTER)]));
     listed.call(3, get("a"), served()).violates("removed", "after its removal");
-    Story::default().set("wiped/1", Some(SET)).put("a").violates("removed", "a write after it had lost its data");
+    HistoryBuilder::default()
+        .set("wiped/1", Some(SET))
+        .put("a")
+        .violates("removed", "a write after it had lost its data");
 }
 
 #[test]
 fn voter_and_learner_alone_serve_nothing() {
-    let mut isolated = Story::default().set(ISOLATED, Some("1,4")).call(1, get("a"), rejected(Code::Other, "late"));
+    let mut isolated =
+        HistoryBuilder::default().set(ISOLATED, Some("1,4")).call(1, get("a"), rejected(Code::Other, "late"));
     isolated.clone().call(1, get("a"), served()).set(ISOLATED, None).violates("learner", "cut off");
     let answered_later = isolated.begin(1, get("a"));
     isolated.call(2, get("a"), served()).set(ISOLATED, None).finish(answered_later, served()).passes("learner");
@@ -247,19 +258,21 @@ fn read_all(revision: i64) -> Request {
 }
 
 /// Puts of `a` and `b`, a backup at revision `saved`, a put of `c`, and a restore of member 1 during which `reads` are made.
-fn restored(saved: i64, bump: i64, reads: &[(i64, Outcome)]) -> Story {
-    let mut story = Story::default().put("a").put("b").try_set(BACKUP, Some(SET), ok(saved, Answer::Done)).put("c");
+fn restored(saved: i64, bump: i64, reads: &[(i64, Outcome)]) -> HistoryBuilder {
+    let mut builder =
+        HistoryBuilder::default().put("a").put("b").try_set(BACKUP, Some(SET), ok(saved, Answer::Done)).put("c");
     let amount = bump.to_string();
     let request = change([(RESTORE_MEMBERS.to_owned(), Some("1")), (RESTORE_BUMP.to_owned(), Some(amount.as_str()))]);
-    let op = story.begin(ADMIN_FROM, request);
-    (story.revision, story.index) = (saved + bump, 2);
-    let story = reads.iter().fold(story, |story, (at, outcome)| story.call(1, read_all(*at), outcome.clone()));
-    story.finish(op, ok(0, Answer::Done)).put("d")
+    let op = builder.begin(ADMIN_FROM, request);
+    (builder.revision, builder.index) = (saved + bump, 2);
+    let builder = reads.iter().fold(builder, |builder, (at, outcome)| builder.call(1, read_all(*at), outcome.clone()));
+    builder.finish(op, ok(0, Answer::Done)).put("d")
 }
 
 #[test]
 fn restored_cluster_holds_the_history_at_the_backup_and_goes_on_from_there() {
-    let (a, b) = (("a", 2), ("b", 3));
+    let a = ("a", 2);
+    let b = ("b", 3);
     let good = || restored(3, 0, &[(3, keys(3, &[a, b]))]);
     good().violates("restore", "revision 4 has a second meaning");
     restored(4, 0, &[(4, keys(4, &[a, b, ("c", 4)]))]).passes("restore");
@@ -274,7 +287,8 @@ fn restored_cluster_holds_the_history_at_the_backup_and_goes_on_from_there() {
 
 #[test]
 fn bumped_restore_moves_the_revision_and_compacts_what_is_below() {
-    let (a, b) = (("a", 2), ("b", 3));
+    let a = ("a", 2);
+    let b = ("b", 3);
     let bumped = |old| restored(3, 100, &[(103, keys(103, &[a, b])), (3, old)]);
     let good = bumped(rejected(Code::Compacted, "compacted"));
     good.passes("restore");
@@ -285,7 +299,7 @@ fn bumped_restore_moves_the_revision_and_compacts_what_is_below() {
 
 #[test]
 fn violation_before_a_restore_is_not_hidden_by_it() {
-    let mut story = restored(3, 0, &[(3, keys(3, &[("a", 2), ("b", 3)]))]);
-    story.events.insert(0, Event::Panic(Panic { member: 1, expected: false, text: "in the first epoch".into() }));
-    story.violates("panics", "first epoch");
+    let mut builder = restored(3, 0, &[(3, keys(3, &[("a", 2), ("b", 3)]))]);
+    builder.events.insert(0, Event::Panic(Panic { member: 1, expected: false, text: "in the first epoch".into() }));
+    builder.violates("panics", "first epoch");
 }

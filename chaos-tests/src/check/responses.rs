@@ -49,7 +49,8 @@ pub(super) fn watch_protocol(findings: &mut Findings, evidence: &Evidence<'_>) {
 
 /// A granted lease is in the log, has at least the TTL that was asked for, and reports that TTL ever after.
 pub(super) fn lease_ttls(findings: &mut Findings, evidence: &Evidence<'_>) {
-    let (mut grants, mut logged) = (HashMap::<i64, Vec<&Op<'_>>>::new(), HashMap::<i64, Vec<i64>>::new());
+    let mut grants = HashMap::<i64, Vec<&Op<'_>>>::new();
+    let mut logged = HashMap::<i64, Vec<i64>>::new();
     for change in evidence.log.entries.iter().flat_map(|it| &it.entry.changes) {
         if let Change::Apply(Request::Grant(grant)) = change {
             logged.entry(grant.lease).or_default().push(grant.ttl);

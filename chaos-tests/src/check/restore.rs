@@ -11,7 +11,8 @@ use crate::history::admin::{self, BACKUP, RESTORE_BUMP, RESTORE_SEEN};
 use crate::history::{Code, Outcome, Request};
 
 pub(super) fn check(evidence: &Evidence<'_>) -> Verdict {
-    let (ops, mut findings) = (&evidence.registers.ops, Findings::default());
+    let ops = &evidence.registers.ops;
+    let mut findings = Findings::default();
     let restore = ops.iter().find_map(|op| Some((op, admin::written(op.request, RESTORE_BUMP)?.parse::<i64>().ok()?)));
     let Some((restore, bump)) = restore else { return findings.verdict() };
     if let Some((mark, failure)) = restore.refused() {

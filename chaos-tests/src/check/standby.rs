@@ -34,8 +34,10 @@ fn compare(evidence: &Evidence<'_>, promoted: Promoted, ops: &[&Op<'_>]) -> Resu
     if kept < served {
         return Err(format!("it has served revision {served}, and was promoted with {kept}"));
     }
-    let (mut first, mut last) = (None, None);
-    let (mut sent, mut acknowledged) = (BTreeSet::new(), BTreeSet::new());
+    let mut first = None;
+    let mut last = None;
+    let mut sent = BTreeSet::new();
+    let mut acknowledged = BTreeSet::new();
     for op in ops {
         let response = op.ok().map(|(_, response)| response);
         if let Some(shared) = response.filter(|it| it.revision <= evidence.settled.store.revision()) {

@@ -33,7 +33,9 @@ fn verdict(case: Case) -> Verdict {
         events.push((op * 1_000 * MS, Event::Invoke(Invoke { op, client: op, member: 1, request })));
         events.push(((op * 1_000 + latency_ms) * MS, Event::Return(Return { op, outcome: Outcome::Ok(response) })));
     }
-    let (target, version, limits) = (case.target.into(), "0".into(), Limits::default());
+    let target = case.target.into();
+    let version = "0".into();
+    let limits = Limits::default();
     let header =
         Header { schema: SCHEMA, seed: 0, target, version, argv: vec![], members: vec![1], limits, plan: None };
     let judged = judge(&History::from_events(header, events).unwrap());

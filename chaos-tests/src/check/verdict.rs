@@ -82,7 +82,7 @@ const NEEDS_LOG: &str = "lease term";
 impl Judged {
     /// Whether only a committed log can show it: for a target whose log nobody reads, that it is not known is no doubt.
     #[must_use]
-    pub fn needs_log(&self) -> bool {
+    pub(crate) fn needs_log(&self) -> bool {
         self.checker == NEEDS_LOG
     }
 }

@@ -59,7 +59,8 @@ impl<'a> Explainer<'a> {
             chain.extend(withheld);
             chain.insert(call.pos);
         }
-        let (run, at) = (self.run, self.run.at(finding.pos));
+        let run = self.run;
+        let at = self.run.at(finding.pos);
         let recent = at.saturating_sub(ms(run.limits.catch_up_ms));
         let is_related = |fault: &FaultSpan<'_>| call.is_none_or(|call| run.may_disturb(fault, call));
         let faults = run.faults.iter().rev().filter(|fault| fault.overlaps(recent, at) && is_related(fault));
@@ -102,12 +103,13 @@ impl<'a> Explainer<'a> {
             Event::Response(response) => self.response(response),
             Event::Watch(watch) => self.watch(watch),
             Event::Informer(informer) => {
-                let life = self
+                let incarnation = self
                     .run
                     .informers
                     .iter()
                     .find(|it| it.start == pos || it.steps.binary_search_by_key(&pos, |it| it.0).is_ok());
-                let (client, resource) = life.map_or(("a client", "objects"), |it| (it.client, &it.scope.resource));
+                let (client, resource) =
+                    incarnation.map_or(("a client", "objects"), |it| (it.client, &it.scope.resource));
                 format!("The informer for {resource} in {client} {}.", informer_step(&informer.step))
             }
             Event::Elector(elector) => match &elector.step {
@@ -132,7 +134,8 @@ impl<'a> Explainer<'a> {
     }
 
     fn change(&self, pos: usize, change: &Change) -> String {
-        let (revision, key) = (change.revision, &change.object.key);
+        let revision = change.revision;
+        let key = &change.object.key;
         let version = self.run.epoch_at(pos).version_at(crate::run::key_ref(key), revision);
         let by = version.and_then(|it| self.run.writer(it)).map(|call| format!(" by {}", call.request.client));
         let by = by.unwrap_or_default();

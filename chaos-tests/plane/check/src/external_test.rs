@@ -25,7 +25,8 @@ fn kind_that_only_gets_errors_or_silence_does_not_pass() {
     for (kind, calls) in kinds {
         let ids: HashSet<_> = calls.iter().map(|(call, _)| call.request.id).collect();
         for (code, side) in [(500, Side::Both), (409, Side::Both), (0, Side::Client)] {
-            let (mut history, name) = (passing.clone(), kind.name());
+            let mut history = passing.clone();
+            let name = kind.name();
             history.records.retain_mut(|record| match &mut record.event {
                 Event::Response(it) if ids.contains(&it.id) => {
                     **it = Response { id: it.id, code, side, ..Response::default() };
@@ -60,7 +61,7 @@ fn event_that_all_watches_lack_is_one_lost_event() {
     assert_eq!(violated.map(|it| (it.guarantee.name, it.violation_count)).collect::<Vec<_>>(), [("watch-complete", 1)]);
     let cause = report.likeliest_cause().unwrap();
     assert!(cause.starts_with("an event was lost") && cause.contains(&format!("revision {revision},")), "{cause}");
-    assert!(report::html(&history, &report).contains("Likeliest cause:</b> an event was lost"));
+    assert!(report::html(&history, &report, None).contains("Likeliest cause:</b> an event was lost"));
     assert!(tallies(&history).iter().any(|it| it.kind == "watch events" && it.failed > 1));
 }
 

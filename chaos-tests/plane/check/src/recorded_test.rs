@@ -62,7 +62,8 @@ fn bound_longer_than_the_calm_is_not_exercised() {
 
 /// Edits the successful responses to ConfigMap requests, and returns what is then violated.
 fn with_responses(edit: impl Fn(&mut Request, &mut Response)) -> Vec<&'static str> {
-    let (mut history, mut requests) = (read(OURS), HashMap::new());
+    let mut history = read(OURS);
+    let mut requests = HashMap::new();
     for record in &mut history.records {
         match &mut record.event {
             Event::Request(it) if it.key.resource == "configmaps" => drop(requests.insert(it.id, it)),
@@ -106,7 +107,8 @@ fn handler_without_updates_is_found() {
 fn scrambled_history_never_panics() {
     let original = read(OURS);
     for seed in 1..=6_u64 {
-        let (mut history, mut state) = (original.clone(), seed);
+        let mut history = original.clone();
+        let mut state = seed;
         let mut random = |below: usize| {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (state >> 33) as usize % below
@@ -119,11 +121,12 @@ fn scrambled_history_never_panics() {
             history.records[random(count)].event = Restore { revision: random(400) as u64, resumes_at: 0 }.into();
             history.records[count - random(count / 2)..].iter_mut().for_each(|record| record.at = u64::MAX);
         }
-        let (limits, extreme) = (&mut history.header.limits, [0, u64::MAX, 100][seed as usize % 3]);
+        let limits = &mut history.header.limits;
+        let extreme = [0, u64::MAX, 100][seed as usize % 3];
         (limits.catch_up_ms, limits.converge_ms, limits.slack_ms, limits.detect_ms) =
             (extreme, extreme, extreme, extreme);
         let checked = check(&history);
         assert_ne!(checked.verdict, Verdict::Pass);
-        assert!(report::html(&history, &checked).ends_with("</html>\n"));
+        assert!(report::html(&history, &checked, None).ends_with("</html>\n"));
     }
 }

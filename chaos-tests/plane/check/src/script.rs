@@ -181,7 +181,8 @@ impl Script {
 
     /// Waits while the fault `overload` is active.
     pub(crate) fn overload(&mut self, ms: u64) {
-        let (id, kind) = (self.id(), "overload".into());
+        let id = self.id();
+        let kind = "overload".into();
         self.record(Fault { id, step: FaultStep::Start { kind, targets: Vec::new(), impact: Impact::Targets } });
         self.wait(ms);
         self.heal(id);

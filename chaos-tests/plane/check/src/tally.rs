@@ -9,7 +9,6 @@ use crate::run::Run;
 
 /// The outcomes of one kind of request, of all watch events, or of all elections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Tally {
     /// Such as `list configmaps (continue)`.
     pub kind: String,
@@ -25,7 +24,8 @@ pub struct Tally {
 
 /// One tally for each kind of request in a history, then those of events and of elections.
 pub fn tallies(history: &History) -> Vec<Tally> {
-    let (run, mut tallies) = (Run::new(history), Vec::new());
+    let run = Run::new(history);
+    let mut tallies = Vec::new();
     for (kind, calls) in by_kind(&run) {
         let mut tally = Tally { kind: kind.name(), ..Tally::default() };
         for (_, outcome) in calls {
@@ -52,7 +52,8 @@ pub fn tallies(history: &History) -> Vec<Tally> {
 fn vacancies(run: &Run<'_>) -> Vec<u64> {
     let contested = run.changes().filter(|(_, version)| is_contested(run, &version.object.key));
     let vacancies = contested.filter_map(|(epoch, version)| {
-        let (old, new) = (lease_facts(version.old?)?, lease_facts(version.object)?);
+        let old = lease_facts(version.old?)?;
+        let new = lease_facts(version.object)?;
         let since = epoch.prev(version)?.at;
         (!new.holder.is_empty() && old.holder != new.holder).then(|| version.at.saturating_sub(since))
     });

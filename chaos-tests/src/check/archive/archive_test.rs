@@ -51,7 +51,8 @@ impl Script {
     }
 
     fn call(&mut self, minute: u64, member: u64, request: Request, revision: i64, answer: Answer) {
-        let (op, outcome) = (self.0.len() as u64, Outcome::Ok(Answered { revision, term: 1, answer }));
+        let op = self.0.len() as u64;
+        let outcome = Outcome::Ok(Answered { revision, term: 1, answer });
         self.add(minute, Event::Invoke(Invoke { op, client: op, member, request }));
         self.add(minute, Event::Return(Return { op, outcome }));
     }
@@ -68,7 +69,8 @@ impl Script {
 
     fn traffic(&mut self, case: &Case) {
         (2..=9).for_each(|at| self.call(at as u64, 1, put(at), at, Answer::Put(PutDone::default())));
-        let (grant, revoke) = (Request::Grant(Grant { lease: 7, ttl: 60 }), Request::Revoke(Revoke { lease: 7 }));
+        let grant = Request::Grant(Grant { lease: 7, ttl: 60 });
+        let revoke = Request::Revoke(Revoke { lease: 7 });
         let entries = [vec![put(2), grant], vec![put(3), put(4)], vec![put(5), revoke]];
         for (index, requests) in (1..).zip(entries.into_iter().chain((6..=9).map(|at| vec![put(at)]))) {
             let changes = requests.into_iter().map(Change::Apply).collect();
@@ -85,7 +87,8 @@ impl Script {
             self.note(&register(POINT, id), &json!(point));
             self.add(10, Event::Member(Member { id, step: MemberStep::Started }));
             self.note(&register(LEASES, id), leases);
-            let (key, value) = ("a".into(), format!("v{shown}"));
+            let key = "a".into();
+            let value = format!("v{shown}");
             let kv = KeyValue { key, value, create_revision: 2, mod_revision: *shown, version: shown - 1, lease: 0 };
             let read = Request::Range(Range { key: "a".into(), revision: case.bumped_to, ..Range::default() });
             self.call(10, id, read, case.bumped_to, Answer::Range(Ranged { kvs: vec![kv], more: false, count: 1 }));
@@ -95,10 +98,11 @@ impl Script {
     }
 }
 
-type Spoil = fn(&mut Case);
+type Mutation = fn(&mut Case);
 
-fn verdict(spoil: Spoil) -> Verdict {
-    let (mut case, mut script) = (good(), Script::default());
+fn verdict(spoil: Mutation) -> Verdict {
+    let mut case = good();
+    let mut script = Script::default();
     spoil(&mut case);
     script.fault(1, "F-99", figures([("revisions", 1), ("times", 1), ("restorable_revision", 2)]));
     script.fault(2, "F-39", figures([("flood_mib", case.flood_mib), ("began_ms", 6 * 60_000)]));
@@ -107,7 +111,9 @@ fn verdict(spoil: Spoil) -> Verdict {
     script.note(LISTING, &json!({"Ok": {"ranges": case.ranges.iter().map(range).collect::<Vec<_>>()}}));
     script.note(GAPS_REPORTED, &json!(case.gaps_reported));
     script.restores(&case);
-    let (target, version, limits) = ("hand".into(), "0".into(), Limits::default());
+    let target = "hand".into();
+    let version = "0".into();
+    let limits = Limits::default();
     let header =
         Header { schema: SCHEMA, seed: 0, target, version, argv: vec![], members: vec![1], limits, plan: None };
     let judged = judge(&History::from_events(header, script.0).unwrap());
@@ -124,7 +130,7 @@ fn exact_restores_and_a_gap_after_an_overflow_are_valid() {
 
 #[test]
 fn each_wrong_fact_is_a_violation() {
-    let cases: &[(Spoil, &str)] = &[
+    let cases: &[(Mutation, &str)] = &[
         (|it| it.ranges.clear(), "nothing to restore"),
         (|it| it.ranges[0].1 = 3, "begins at revision 3"),
         (|it| it.ranges[1].2 = 8, "ends at revision 8"),
@@ -152,7 +158,7 @@ fn each_wrong_fact_is_a_violation() {
 
 #[test]
 fn a_run_that_exercised_too_little_is_inconclusive() {
-    let cases: &[(Spoil, &str)] = &[
+    let cases: &[(Mutation, &str)] = &[
         (|it| _ = it.restores.remove(0), "0 revisions"),
         (|it| _ = it.restores.remove(1), "0 times"),
         (|it| (it.restores[0].0, it.restores[0].1) = (Point::Revision(4), 4), "0 of them inside"),

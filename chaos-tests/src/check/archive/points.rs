@@ -23,7 +23,8 @@ pub(super) fn check(
 ) -> Result<String, String> {
     evidence.log.unusable.clone().map_or(Ok(()), Err)?;
     let facts = LogFacts::of(&evidence.log.entries.iter().map(|logged| logged.entry).collect::<Vec<_>>());
-    let (mut revisions, mut times) = (BTreeSet::new(), 0);
+    let mut revisions = BTreeSet::new();
+    let mut times = 0;
     for id in evidence.registers.under(POINT).filter_map(|(id, _)| id.parse::<u64>().ok()) {
         let (noted_at, point) = noted(evidence, &register(POINT, id)).ok_or("a point cannot be read")?;
         let restored = Restored { evidence, id, facts: &facts };
@@ -38,7 +39,8 @@ pub(super) fn check(
             Point::Time { .. } => times += 1,
         }
     }
-    let (count, inside) = (revisions.len() as i64, revisions.intersection(&facts.inside_entries).count());
+    let count = revisions.len() as i64;
+    let inside = revisions.intersection(&facts.inside_entries).count();
     let done = format!("{times} times and {count} revisions were restored, {inside} of them inside a log entry");
     let is_enough = Some(count) >= archive.figure("revisions") && Some(times) >= archive.figure("times") && inside > 0;
     if is_enough { Ok(done) } else { Err(format!("only {done}")) }
@@ -91,7 +93,8 @@ impl Restored<'_> {
         }
         let request = Request::Range(Range { revision: 0, ..range.clone() });
         let compare = |revision| self.keys(&request, &response.answer, revision).and_then(|()| self.leases(revision));
-        let (first, last) = (*allowed.start(), *allowed.end());
+        let first = *allowed.start();
+        let last = *allowed.end();
         let mut later = self.facts.revisions.range(first + 1..).copied().take_while(|revision| *revision <= last);
         match compare(first) {
             Err(how) if first == last => Err(format!("differs from the history at revision {first}: {how}")),

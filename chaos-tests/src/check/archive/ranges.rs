@@ -40,9 +40,11 @@ pub(super) fn check(
     }
     let overflows = |it: &&Injected<'_>| it.kind == OUTAGE && it.figure("flood_mib") > Some(UNARCHIVED_MIB_MAX.into());
     let mut unused: Vec<_> = evidence.faults.iter().filter(overflows).collect();
-    let (mut gaps, mut doubt) = (0, None);
+    let mut gaps = 0;
+    let mut doubt = None;
     for pair in ranges.windows(2) {
-        let (from, to) = (pair[0].last_revision, pair[1].first_revision);
+        let from = pair[0].last_revision;
+        let to = pair[1].first_revision;
         match unused.iter().position(|outage| explains(evidence, outage, from)) {
             Some(at) => {
                 unused.remove(at);

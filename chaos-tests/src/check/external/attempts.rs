@@ -121,7 +121,8 @@ pub(super) fn rejected_unknowns(ops: &[Op<'_>], end: u64) -> usize {
 }
 
 fn request<'h>(op: &Op<'h>, holdings: &[Holding<'_>]) -> Option<Attempt<'h>> {
-    let (kind, (ended, outcome)) = (Kind::of(op.request)?, op.returned?);
+    let kind = Kind::of(op.request)?;
+    let (ended, outcome) = op.returned?;
     let (sample, error) = match outcome {
         Outcome::Ok(response) if is_rejection(&response.answer) => (Sample::Rejected, ""),
         Outcome::Ok(_) => (Sample::Succeeded(Duration::from_nanos(ended.at - op.invoked.at)), ""),
@@ -172,7 +173,8 @@ fn contest(request: &Request) -> Option<(&str, i64)> {
 }
 
 fn holdings<'h>(ops: &[Op<'h>], end: u64) -> Vec<Holding<'h>> {
-    let (mut held, mut holdings) = (HashMap::new(), Vec::new());
+    let mut held = HashMap::new();
+    let mut holdings = Vec::new();
     for op in ops {
         if let (Some((name, lease)), Some(_)) = (contest(op.request), op.ok()) {
             held.insert(lease, holdings.len());

@@ -7,14 +7,14 @@ use crate::history::external::gaps;
 
 /// The periods in which the clock stops. Times are nanoseconds since the start of the run.
 #[derive(Debug)]
-pub(crate) struct Calm {
+pub(crate) struct FaultFreeClock {
     /// Disjoint and ascending: the start, the end, and the length of all earlier periods.
     stops: Vec<(u64, u64, u64)>,
 }
 
-impl Calm {
+impl FaultFreeClock {
     /// Takes the start and the end of each fault. They may overlap.
-    pub(crate) fn new(mut faults: Vec<(u64, u64)>) -> Calm {
+    pub(crate) fn new(mut faults: Vec<(u64, u64)>) -> FaultFreeClock {
         faults.sort_unstable();
         let mut stops: Vec<(u64, u64, u64)> = Vec::new();
         for (from, to) in faults.into_iter().filter(|(from, to)| from < to) {
@@ -26,13 +26,13 @@ impl Calm {
                 }
             }
         }
-        Calm { stops }
+        FaultFreeClock { stops }
     }
 
-    pub(super) fn of(evidence: &Evidence<'_>) -> Calm {
+    pub(super) fn of(evidence: &Evidence<'_>) -> FaultFreeClock {
         let injected = evidence.faults.iter();
         let injected = injected.filter_map(|it| Some((it.applied?.at, it.healed.map_or(evidence.end, |end| end.at))));
-        Calm::new(injected.chain(gaps(evidence.history).into_iter().map(|gap| (gap.from, gap.to))).collect())
+        FaultFreeClock::new(injected.chain(gaps(evidence.history).into_iter().map(|gap| (gap.from, gap.to))).collect())
     }
 
     /// The fault-free time from one moment to a later one.
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn clock_stops_once_for_overlapping_faults() {
-        let calm = Calm::new(vec![(50, 60), (10, 20), (15, 30), (16, 17)]);
+        let calm = FaultFreeClock::new(vec![(50, 60), (10, 20), (15, 30), (16, 17)]);
         assert_eq!([calm.between(0, 100), calm.between(12, 28), calm.between(25, 55)], [70, 0, 20]);
         let spans = [(0, 9), (5, 10), (30, 49), (55, 55), (0, 100)];
         assert_eq!(spans.map(|(from, to)| calm.is_throughout(from, to)), [true, false, true, false, false]);

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use super::{Calm, seconds};
+use super::{FaultFreeClock, seconds};
 use crate::check::evidence::{Evidence, Mark, Run};
 use crate::check::lease::sightings;
 use crate::check::verdict::{Findings, Verdict};
@@ -22,7 +22,7 @@ struct Wait {
     has_arrived: bool,
 }
 
-pub(super) fn check(evidence: &Evidence<'_>, calm: &Calm, bound: u64) -> Verdict {
+pub(super) fn check(evidence: &Evidence<'_>, calm: &FaultFreeClock, bound: u64) -> Verdict {
     let mut findings = Findings::default();
     for_each_wait(evidence, &mut |run, wait| {
         let delay = calm.between(wait.from.at, wait.to.at);
@@ -46,7 +46,7 @@ pub(super) fn check(evidence: &Evidence<'_>, calm: &Calm, bound: u64) -> Verdict
 }
 
 /// The delay of each revision that a watch received, faults included, and each watch that ended with an overdue revision.
-pub(super) fn samples(evidence: &Evidence<'_>, calm: &Calm, bound: u64) -> Vec<Sample> {
+pub(super) fn samples(evidence: &Evidence<'_>, calm: &FaultFreeClock, bound: u64) -> Vec<Sample> {
     let mut samples = Vec::new();
     for_each_wait(evidence, &mut |_, wait| {
         if wait.has_arrived {
@@ -60,7 +60,8 @@ pub(super) fn samples(evidence: &Evidence<'_>, calm: &Calm, bound: u64) -> Vec<S
 
 /// Visits each watch's revisions up to the first that did not arrive.
 fn for_each_wait(evidence: &Evidence<'_>, visit: &mut dyn FnMut(&Run<'_>, Wait)) {
-    let (sightings, store) = (sightings(evidence), &evidence.settled.store);
+    let sightings = sightings(evidence);
+    let store = &evidence.settled.store;
     let last = Mark { at: evidence.end, line: evidence.history.records().last().map_or(0, |record| record.line) };
     let mut first_opened: HashMap<u64, Mark> = HashMap::new();
     for run in &evidence.watches {
@@ -81,7 +82,8 @@ fn for_each_wait(evidence: &Evidence<'_>, visit: &mut dyn FnMut(&Run<'_>, Wait))
             }
             while responses.next_if(|(_, reached)| *reached < revision).is_some() {}
             let arrived = responses.peek().map(|(mark, _)| *mark);
-            let (from, to) = (opened.max(*shown), arrived.unwrap_or(ended));
+            let from = opened.max(*shown);
+            let to = arrived.unwrap_or(ended);
             visit(run, Wait { revision, from, to, has_arrived: arrived.is_some() });
             if arrived.is_none() {
                 break;

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Calm, SECOND, seconds};
+use super::{FaultFreeClock, SECOND, seconds};
 use crate::check::evidence::{Evidence, Mark, Op};
 use crate::check::lease::{ends, sightings};
 use crate::check::verdict::{Findings, Verdict};
@@ -38,13 +38,16 @@ impl Lease<'_, '_> {
 
     /// Whether the final reads returned one of its keys.
     fn has_outlived(&self, evidence: &Evidence<'_>) -> bool {
-        let (witness, end) = (self.witness.filter(|_| self.deleted.is_none()), evidence.phase(Phase::End));
+        let witness = self.witness.filter(|_| self.deleted.is_none());
+        let end = evidence.phase(Phase::End);
         witness.zip(end).is_some_and(|(witness, end)| witness.invoked > end)
     }
 }
 
-pub(super) fn check(evidence: &Evidence<'_>, calm: &Calm, bound: u64) -> Verdict {
-    let (mut findings, leases, elections) = (Findings::default(), leases(evidence), elections(evidence));
+pub(super) fn check(evidence: &Evidence<'_>, calm: &FaultFreeClock, bound: u64) -> Verdict {
+    let mut findings = Findings::default();
+    let leases = leases(evidence);
+    let elections = elections(evidence);
     for (id, lease) in &leases {
         let Some(witness) = lease.witness else { continue };
         let elected = elections[..elections.partition_point(|at| *at <= witness.shown_at().at)].last();

@@ -80,7 +80,8 @@ impl Script {
     }
 
     fn watch(&mut self, at: u64, watch: u64, resumes: Option<u64>) -> &mut Script {
-        let (key, end) = ("\0".to_owned(), Some("\0".to_owned()));
+        let key = "\0".to_owned();
+        let end = Some("\0".to_owned());
         self.step(at, watch, WatchStep::Open(Open { member: 1, key, end, from: 2, resumes, ..Open::default() }));
         self.step(at + 1, watch, WatchStep::Created(Created { revision: 1 }))
     }
@@ -140,7 +141,8 @@ impl Script {
 }
 
 fn created(key: &str, revision: i64) -> KeyValue {
-    let (key, value) = (key.to_owned(), format!("v{revision}"));
+    let key = key.to_owned();
+    let value = format!("v{revision}");
     KeyValue { key, value, create_revision: revision, mod_revision: revision, version: 1, lease: 0 }
 }
 
@@ -234,7 +236,8 @@ fn expired_locks_and_requests_in_flight_at_the_end_are_not_reported_as_unanswere
 #[test]
 fn event_has_to_arrive_within_the_bound() {
     let delayed = |delay: u64| {
-        let (mut script, kv) = (Script::new(), created("r/0", 2));
+        let mut script = Script::new();
+        let kv = created("r/0", 2);
         script.watch(0, 1, None).put(1_000, &kv).deliver(1_005 + delay, put_event(&kv));
         script.at(20_000, Event::Phase(Phase::End));
         script

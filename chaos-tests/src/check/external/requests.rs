@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::attempts::{Attempt, Kind, attempts};
-use super::{Calm, SECOND, seconds};
+use super::{FaultFreeClock, SECOND, seconds};
 use crate::check::evidence::Evidence;
 use crate::check::verdict::{Findings, Verdict};
 use crate::history::Phase;
@@ -19,7 +19,7 @@ const FAILED_PERCENT_MAX: usize = 10;
 /// Failures in fewer different seconds are a burst, such as follows an expired auth token.
 const FAILED_SECONDS_MIN: usize = 5;
 
-pub(super) fn check(evidence: &Evidence<'_>, calm: &Calm, bound: u64) -> Verdict {
+pub(super) fn check(evidence: &Evidence<'_>, calm: &FaultFreeClock, bound: u64) -> Verdict {
     let endpoints = &evidence.history.header().members;
     let mut groups: BTreeMap<(Kind, u64), Vec<Attempt<'_>>> = BTreeMap::new();
     for kind in Kind::ALL {
@@ -44,7 +44,7 @@ pub(super) fn check(evidence: &Evidence<'_>, calm: &Calm, bound: u64) -> Verdict
 }
 
 /// Looks for failures without a success between them. A failure that overlaps a fault neither counts nor ends the streak.
-fn check_streaks(findings: &mut Findings, group: &[Attempt<'_>], calm: &Calm, bound: u64) {
+fn check_streaks(findings: &mut Findings, group: &[Attempt<'_>], calm: &FaultFreeClock, bound: u64) {
     group.iter().filter(|it| it.has_succeeded()).for_each(|_| findings.judged());
     for streak in group.split(Attempt::has_succeeded) {
         let failures: Vec<_> = streak.iter().filter(|it| it.has_failed() && is_calm(it, calm)).collect();
@@ -64,7 +64,7 @@ fn check_streaks(findings: &mut Findings, group: &[Attempt<'_>], calm: &Calm, bo
     }
 }
 
-fn is_calm(attempt: &Attempt<'_>, calm: &Calm) -> bool {
+fn is_calm(attempt: &Attempt<'_>, calm: &FaultFreeClock) -> bool {
     calm.is_throughout(attempt.sent.at, attempt.ended.at)
 }
 
@@ -75,11 +75,12 @@ fn never_succeeded(group: &[Attempt<'_>]) -> Option<String> {
         .then(|| format!("{kind} {NEVER_SUCCEEDED} at endpoint {endpoint}, and failed {failures} times: {error}"))
 }
 
-fn failed_often(group: &[Attempt<'_>], calm: &Calm) -> Option<String> {
+fn failed_often(group: &[Attempt<'_>], calm: &FaultFreeClock) -> Option<String> {
     let sent = group.iter().filter(|it| is_calm(it, calm)).count();
     let failures: Vec<_> = group.iter().filter(|it| it.has_failed() && is_calm(it, calm)).collect();
     let failed_seconds: BTreeSet<u64> = failures.iter().map(|it| it.ended.at / SECOND).collect();
-    let (failed, Attempt { kind, endpoint, error, .. }) = (failures.len(), failures.last()?);
+    let failed = failures.len();
+    let Attempt { kind, endpoint, error, .. } = failures.last()?;
     (failed * 100 > sent * FAILED_PERCENT_MAX && failed_seconds.len() >= FAILED_SECONDS_MIN)
         .then(|| format!("{failed} of {sent} {kind} requests failed at endpoint {endpoint} without a fault: {error}"))
 }

@@ -17,7 +17,8 @@ const MS: u64 = 1_000_000;
 const SLOW_IN_A_ROW: usize = 20;
 
 pub(crate) fn check(evidence: &Evidence<'_>) -> Verdict {
-    let (mut findings, mut doubt) = (Findings::default(), None);
+    let mut findings = Findings::default();
+    let mut doubt = None;
     for fault in evidence.faults.iter().filter(|fault| fault.kind == ROLLING_RENEWALS) {
         // A script that did not complete may have found the machine too slow, which the coverage reports.
         let (Some(from), Some(to)) = (fault.applied, fault.witnessed) else { continue };

@@ -11,7 +11,8 @@ use crate::history::incident::{KEPT_LEASE, KeptLease};
 use crate::history::{Answer, Code, Request};
 
 pub(crate) fn check(evidence: &Evidence<'_>) -> Verdict {
-    let (mut findings, mut doubt) = (Findings::default(), None);
+    let mut findings = Findings::default();
+    let mut doubt = None;
     for fault in &evidence.faults {
         let key = register(KEPT_LEASE, fault.id);
         let to = fault.healed.map_or(u64::MAX, |healed| healed.at);
@@ -34,7 +35,8 @@ pub(crate) fn check(evidence: &Evidence<'_>) -> Verdict {
 /// An error says why the history does not decide it.
 fn check_lease(evidence: &Evidence<'_>, from: Mark, kept: &KeptLease, findings: &mut Findings) -> Result<(), String> {
     let KeptLease { lease, ttl_ms, key, when } = kept;
-    let (mut tried, mut pause_ms) = (from, 0);
+    let mut tried = from;
+    let mut pause_ms = 0;
     for op in evidence.ops.iter().filter(|op| op.invoked > from) {
         let is_renewal = matches!(op.request, Request::KeepAlive(it) if it.lease == *lease);
         if !is_renewal && !matches!(op.request, Request::Range(it) if it.key == *key) {

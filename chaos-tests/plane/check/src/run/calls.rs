@@ -47,7 +47,8 @@ impl<'h> Call<'h> {
 
     /// The object that it writes. A generated name is known only from the response, and empty without one.
     pub(crate) fn target(&self) -> KeyRef<'h> {
-        let (key, returned) = (&self.request.key, self.sent.and_then(|reply| reply.response.object.as_ref()));
+        let key = &self.request.key;
+        let returned = self.sent.and_then(|reply| reply.response.object.as_ref());
         let is_generated = key.name.is_empty() && self.request.verb == Verb::Create && self.is_accepted();
         (&key.resource, &key.namespace, returned.filter(|_| is_generated).map_or(&key.name, |item| &item.name))
     }
@@ -87,7 +88,8 @@ impl<'h> Call<'h> {
 }
 
 pub(super) fn index(history: &History) -> Vec<Call<'_>> {
-    let (mut calls, mut by_id) = (Vec::<Call<'_>>::new(), HashMap::new());
+    let mut calls = Vec::<Call<'_>>::new();
+    let mut by_id = HashMap::new();
     for (pos, record) in history.records.iter().enumerate() {
         let at = record.at;
         match &record.event {

@@ -33,13 +33,15 @@ impl FaultSpan<'_> {
 }
 
 pub(super) fn faults(history: &History) -> Vec<FaultSpan<'_>> {
-    let (mut faults, mut by_id) = (Vec::<FaultSpan<'_>>::new(), HashMap::new());
+    let mut faults = Vec::<FaultSpan<'_>>::new();
+    let mut by_id = HashMap::new();
     for (pos, record) in history.records.iter().enumerate() {
         let Event::Fault(fault) = &record.event else { continue };
         match (&fault.step, by_id.get(&fault.id).copied()) {
             (FaultStep::Start { kind, targets, impact }, _) => {
                 by_id.insert(fault.id, faults.len());
-                let (at, end_at) = (record.at, u64::MAX);
+                let at = record.at;
+                let end_at = u64::MAX;
                 faults.push(FaultSpan { pos, at, end_at, kind, targets, impact: *impact, witnesses: Vec::new() });
             }
             (FaultStep::Witness(witness), Some(index)) => faults[index].witnesses.push(witness),
@@ -51,9 +53,9 @@ pub(super) fn faults(history: &History) -> Vec<FaultSpan<'_>> {
 }
 
 /// The periods, in time order, without a fault, a restore, or the start or stop of a component.
-pub(crate) struct Calm(Vec<(u64, u64)>);
+pub(crate) struct CalmPeriods(Vec<(u64, u64)>);
 
-impl Calm {
+impl CalmPeriods {
     pub(super) fn new(
         history: &History,
         faults: &[FaultSpan<'_>],
@@ -61,22 +63,23 @@ impl Calm {
         mut disturbed: Vec<(u64, u64)>,
         from: u64,
         to: u64,
-    ) -> Calm {
+    ) -> CalmPeriods {
         let at = |pos: usize| history.records.get(pos).map_or(u64::MAX, |record| record.at);
         disturbed.extend(faults.iter().map(|fault| (fault.at, fault.end_at)));
         let restores = history.records.iter().filter(|record| matches!(record.event, Event::Restore(_)));
         disturbed.extend(restores.map(|record| (record.at, record.at)));
-        for life in processes.values().flat_map(|log| &log.lives) {
-            if !matches!(life.info.role, Role::Elector | Role::Informer | Role::Probe | Role::Workload) {
-                disturbed.extend([life.start, life.stop, life.end].map(|pos| (at(pos), at(pos))));
-                disturbed.extend(life.pauses.iter().map(|&(start, end)| (at(start), at(end.min(life.end)))));
+        for incarnation in processes.values().flat_map(|log| &log.incarnations) {
+            if !matches!(incarnation.info.role, Role::Elector | Role::Informer | Role::Probe | Role::Workload) {
+                disturbed.extend([incarnation.start, incarnation.stop, incarnation.end].map(|pos| (at(pos), at(pos))));
+                disturbed
+                    .extend(incarnation.pauses.iter().map(|&(start, end)| (at(start), at(end.min(incarnation.end)))));
             }
         }
-        Calm::between(disturbed, from, to)
+        CalmPeriods::between(disturbed, from, to)
     }
 
     /// What is left of `from..to` without the disturbed periods.
-    pub(crate) fn between(mut disturbed: Vec<(u64, u64)>, mut from: u64, to: u64) -> Calm {
+    pub(crate) fn between(mut disturbed: Vec<(u64, u64)>, mut from: u64, to: u64) -> CalmPeriods {
         disturbed.sort_unstable();
         let mut periods = Vec::new();
         for (start, end) in disturbed.into_iter().chain([(to, to)]) {
@@ -85,7 +88,7 @@ impl Calm {
             }
             from = from.max(end);
         }
-        Calm(periods)
+        CalmPeriods(periods)
     }
 
     /// The calm parts of `from..to`.
@@ -124,7 +127,7 @@ mod tests {
 
     #[test]
     fn bounds_run_only_within_one_calm_period() {
-        let calm = Calm::between(vec![(40, 50), (20, 30), (25, 28), (90, u64::MAX)], 10, 100);
+        let calm = CalmPeriods::between(vec![(40, 50), (20, 30), (25, 28), (90, u64::MAX)], 10, 100);
         assert_eq!(calm.0, [(10, 20), (30, 40), (50, 90)]);
         assert_eq!((calm.overdue(0, 60, 15), calm.overdue(0, 70, 15)), (None, Some(65)));
         assert_eq!((calm.settled(60, 15), calm.settled(70, 15), calm.settled(200, 15)), (None, Some(55), Some(75)));

@@ -6,20 +6,20 @@ use super::{Epoch, Run, Version};
 
 /// An object as somebody was given it.
 #[derive(Clone, Copy)]
-pub(crate) struct Seen<'h> {
+pub(crate) struct ObservedObject<'h> {
     pub(crate) item: &'h Item,
     pub(crate) pos: usize,
     /// Its place among the objects of its record.
     pub(crate) index: usize,
 }
 
-impl<'h> Seen<'h> {
-    pub(crate) fn one(item: &'h Item, pos: usize) -> Seen<'h> {
-        Seen { item, pos, index: 0 }
+impl<'h> ObservedObject<'h> {
+    pub(crate) fn one(item: &'h Item, pos: usize) -> ObservedObject<'h> {
+        ObservedObject { item, pos, index: 0 }
     }
 
-    pub(crate) fn all(items: &'h [Item], pos: usize) -> impl Iterator<Item = Seen<'h>> {
-        items.iter().enumerate().map(move |(index, item)| Seen { item, pos, index })
+    pub(crate) fn all(items: &'h [Item], pos: usize) -> impl Iterator<Item = ObservedObject<'h>> {
+        items.iter().enumerate().map(move |(index, item)| ObservedObject { item, pos, index })
     }
 }
 
@@ -29,13 +29,13 @@ impl Run<'_> {
     }
 
     /// Whether a copy contains something else than a version. False if the history has no digests of them.
-    pub(crate) fn differs(&self, seen: Seen<'_>, version: &Version<'_>) -> bool {
+    pub(crate) fn differs(&self, seen: ObservedObject<'_>, version: &Version<'_>) -> bool {
         let both = self.digest(seen.pos, seen.index).zip(self.digest(version.pos, 0));
         both.is_some_and(|(copy, stored)| copy.metadata_differs(stored)) || self.body_differs(seen, version)
     }
 
     /// The same, apart from the metadata.
-    pub(crate) fn body_differs(&self, seen: Seen<'_>, version: &Version<'_>) -> bool {
+    pub(crate) fn body_differs(&self, seen: ObservedObject<'_>, version: &Version<'_>) -> bool {
         let both = self.digest(seen.pos, seen.index).zip(self.digest(version.pos, 0));
         let has_one_group = version.object.key.resource != "events";
         both.is_some_and(|(copy, stored)| copy.body_differs(stored) || has_one_group && copy.group_differs(stored))
@@ -47,7 +47,7 @@ impl Run<'_> {
         &self,
         epoch: &Epoch<'_>,
         resource: &str,
-        seen: Seen<'_>,
+        seen: ObservedObject<'_>,
         has_left: bool,
     ) -> Option<(Option<usize>, &'static str)> {
         let Some(version) = epoch.find(resource, seen.item).filter(|version| has_left || !version.deleted) else {

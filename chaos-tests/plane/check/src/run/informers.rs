@@ -6,7 +6,7 @@ use fairlead_plane_history::{Event, History, InformerStep, Item, Scope, Side, Wa
 
 use super::{Call, KeyRef, Selector, item_key};
 
-pub(crate) struct InformerLife<'h> {
+pub(crate) struct InformerIncarnation<'h> {
     pub(crate) start: usize,
     pub(crate) client: &'h str,
     pub(crate) scope: &'h Scope,
@@ -17,7 +17,7 @@ pub(crate) struct InformerLife<'h> {
     pub(crate) deceived: HashSet<KeyRef<'h>>,
 }
 
-impl<'h> InformerLife<'h> {
+impl<'h> InformerIncarnation<'h> {
     pub(crate) fn key(&self, item: &'h Item) -> KeyRef<'h> {
         item_key(&self.scope.resource, item)
     }
@@ -39,19 +39,20 @@ impl<'h> InformerLife<'h> {
     }
 }
 
-pub(super) fn index<'h>(history: &'h History, calls: &[Call<'h>]) -> Vec<InformerLife<'h>> {
+pub(super) fn index<'h>(history: &'h History, calls: &[Call<'h>]) -> Vec<InformerIncarnation<'h>> {
     let mut dropped = HashMap::<&str, HashSet<KeyRef<'h>>>::new();
     for call in calls.iter().filter(|call| call.steps.iter().any(|step| step.side == Side::Server)) {
         dropped.entry(&call.request.client).or_default().extend(dropped_events(call));
     }
-    let (mut informers, mut by_id) = (Vec::<InformerLife<'h>>::new(), HashMap::new());
+    let mut informers = Vec::<InformerIncarnation<'h>>::new();
+    let mut by_id = HashMap::new();
     for (pos, record) in history.records.iter().enumerate() {
         let Event::Informer(informer) = &record.event else { continue };
         if let InformerStep::Start { client, scope } = &informer.step {
             by_id.insert(informer.id, informers.len());
             let deceived = dropped.get(client.as_str()).cloned().unwrap_or_default();
             let selector = Selector::of_scope(scope);
-            informers.push(InformerLife { start: pos, client, scope, selector, steps: Vec::new(), deceived });
+            informers.push(InformerIncarnation { start: pos, client, scope, selector, steps: Vec::new(), deceived });
         } else if let Some(&index) = by_id.get(&informer.id) {
             informers[index].steps.push((pos, &informer.step));
         }

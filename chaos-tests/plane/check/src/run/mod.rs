@@ -7,10 +7,10 @@ mod calls;
 mod calm;
 mod content;
 mod informers;
+mod object_index;
 mod processes;
 mod selector;
 mod store;
-mod world;
 
 use std::collections::BTreeMap;
 
@@ -19,13 +19,13 @@ use fairlead_plane_history::{
 };
 
 pub(crate) use calls::{Call, Reply, Step};
-pub(crate) use calm::{Calm, FaultSpan};
-pub(crate) use content::Seen;
-pub(crate) use informers::InformerLife;
-pub(crate) use processes::{Life, ProcessLog};
+pub(crate) use calm::{CalmPeriods, FaultSpan};
+pub(crate) use content::ObservedObject;
+pub(crate) use informers::InformerIncarnation;
+pub(crate) use object_index::{ObjectIndex, Waits, is_active, node_facts, pod_facts};
+pub(crate) use processes::{Incarnation, ProcessLog};
 pub(crate) use selector::Selector;
 pub(crate) use store::{Cursor, Epoch, KeyRef, Version, item_key, key_ref};
-pub(crate) use world::{Waits, World, is_active, node_facts, pod_facts};
 
 /// Milliseconds as nanoseconds.
 pub(crate) fn ms(milliseconds: u64) -> u64 {
@@ -47,8 +47,8 @@ pub(crate) struct Run<'h> {
     pub(crate) epochs: Vec<Epoch<'h>>,
     pub(crate) faults: Vec<FaultSpan<'h>>,
     pub(crate) processes: BTreeMap<&'h str, ProcessLog<'h>>,
-    pub(crate) informers: Vec<InformerLife<'h>>,
-    pub(crate) calm: Calm,
+    pub(crate) informers: Vec<InformerIncarnation<'h>>,
+    pub(crate) calm: CalmPeriods,
     /// Periods of overload that count as faults. Empty except in [`Run::excusing_overload`].
     overloads: Vec<(u64, u64)>,
     phases: BTreeMap<Phase, usize>,
@@ -97,13 +97,16 @@ impl<'h> Run<'h> {
         }
         let last_at = history.records.last().map_or(0, |record| record.at);
         let start_of = |phase| phases.range(phase..).next().map_or(last_at, |(_, &pos)| history.records[pos].at);
-        let (faults_at, final_at) = (start_of(Phase::Faults), start_of(Phase::Final));
-        let (faults, processes) = (calm::faults(history), processes::index(history));
-        let calm = Calm::new(history, &faults, &processes, overloads.clone(), faults_at, final_at);
+        let faults_at = start_of(Phase::Faults);
+        let final_at = start_of(Phase::Final);
+        let faults = calm::faults(history);
+        let processes = processes::index(history);
+        let calm = CalmPeriods::new(history, &faults, &processes, overloads.clone(), faults_at, final_at);
         let mut calls = calls::index(history);
         let complete_before = phases.get(&Phase::End).map(|end| *phases.get(&Phase::Final).unwrap_or(end));
         let epochs = store::index(history, &mut calls, &calm, complete_before.unwrap_or(0));
-        let (limits, informers) = (&history.header.limits, informers::index(history, &calls));
+        let limits = &history.header.limits;
+        let informers = informers::index(history, &calls);
         Run {
             history,
             contents,
@@ -170,14 +173,14 @@ impl<'h> Run<'h> {
     }
 
     /// The incarnation of a process that was started last before a position.
-    pub(crate) fn life(&self, name: &str, pos: usize) -> Option<&Life<'h>> {
-        let lives = &self.processes.get(name)?.lives;
-        lives[..lives.partition_point(|life| life.start <= pos)].last()
+    pub(crate) fn incarnation(&self, name: &str, pos: usize) -> Option<&Incarnation<'h>> {
+        let incarnations = &self.processes.get(name)?.incarnations;
+        incarnations[..incarnations.partition_point(|incarnation| incarnation.start <= pos)].last()
     }
 
     /// Describes the process that sent a request.
     pub(crate) fn sender(&self, call: &Call<'_>) -> Option<&'h ProcessInfo> {
-        self.life(&call.request.client, call.pos).map(|life| life.info)
+        self.incarnation(&call.request.client, call.pos).map(|incarnation| incarnation.info)
     }
 
     /// Whether a controller, scheduler or node agent sent a request.
@@ -192,7 +195,7 @@ impl<'h> Run<'h> {
 
     /// Whether a request went to an apiserver that is not Fairlead's.
     pub(crate) fn has_foreign_server(&self, call: &Call<'_>) -> bool {
-        self.life(&call.request.server, call.pos).is_some_and(|life| life.info.foreign)
+        self.incarnation(&call.request.server, call.pos).is_some_and(|incarnation| incarnation.info.foreign)
     }
 
     /// Whether a change is known to be a user's.
@@ -201,12 +204,14 @@ impl<'h> Run<'h> {
     }
 
     pub(crate) fn has_role(&self, role: Role) -> bool {
-        self.processes.values().flat_map(|log| &log.lives).any(|life| life.info.role == role)
+        self.processes.values().flat_map(|log| &log.incarnations).any(|incarnation| incarnation.info.role == role)
     }
 
     /// Whether a fault can matter to a request: it is aimed at more than other clients and other apiservers.
     pub(crate) fn may_disturb(&self, fault: &FaultSpan<'_>, call: &Call<'_>) -> bool {
-        let is_shared = |name: &String| self.life(name, fault.pos).is_none_or(|life| life.info.role == Role::Store);
+        let is_shared = |name: &String| {
+            self.incarnation(name, fault.pos).is_none_or(|incarnation| incarnation.info.role == Role::Store)
+        };
         fault.affects(&call.request.client)
             || fault.targets(&call.request.server)
             || fault.targets.iter().any(is_shared)
@@ -224,7 +229,7 @@ impl<'h> Run<'h> {
             let mut during = later.take_while(|it| it.at.saturating_add(ms(self.limits.slow_ms)) < fault.end_at);
             fault.impact == Impact::Targets && during.any(|it| it.request.client == client)
         };
-        let mut pauses = self.life(client, call.pos).into_iter().flat_map(|life| &life.pauses);
+        let mut pauses = self.incarnation(client, call.pos).into_iter().flat_map(|incarnation| &incarnation.pauses);
         pauses.any(|&(_, resumed)| is_recent(self.at(resumed)))
             || self.is_overloaded(call.at.saturating_sub(ms(self.limits.slack_ms)), call.at)
             || self.faults.iter().any(|fault| is_recent(fault.end_at) && fault.affects(client) && !let_through(fault))

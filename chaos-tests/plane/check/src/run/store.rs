@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use fairlead_plane_history::{Change, Event, History, Item, Key, Object, Verb};
 
-use super::{Call, Calm, Selector, ms, pod_facts};
+use super::{Call, CalmPeriods, Selector, ms, pod_facts};
 
 /// Resource, namespace and name.
 pub(crate) type KeyRef<'a> = (&'a str, &'a str, &'a str);
@@ -87,7 +87,8 @@ pub(crate) struct Epoch<'h> {
 
 impl<'h> Epoch<'h> {
     fn push(&mut self, mut version: Version<'h>) {
-        let (index, key) = (self.versions.len(), &version.object.key);
+        let index = self.versions.len();
+        let key = &version.object.key;
         let of_key = self.by_key.entry(key_ref(key)).or_default();
         (version.prev, version.next) = (of_key.last().copied(), None);
         of_key.push(index);
@@ -106,8 +107,13 @@ impl<'h> Epoch<'h> {
         let Change { revision, deleted, ref object } = *change;
         // Coverage reports revisions out of order.
         if revision >= self.last_revision() {
-            let (old, prev, next, writer, is_checked) = (None, None, None, None, at >= self.stable_at);
-            let (known, not_before) = (pos, 0);
+            let old = None;
+            let prev = None;
+            let next = None;
+            let writer = None;
+            let is_checked = at >= self.stable_at;
+            let known = pos;
+            let not_before = 0;
             self.push(Version {
                 revision,
                 pos,
@@ -213,7 +219,8 @@ impl<'h> Epoch<'h> {
 
     /// The version that an accepted write may have made, and whether no other write can have made it.
     fn claim(&self, call: &Call<'_>) -> Option<(usize, bool)> {
-        let (request, response) = (call.request, call.sent?.response);
+        let request = call.request;
+        let response = call.sent?.response;
         let name = response.object.as_ref().map(|item| &item.name).filter(|name| !name.is_empty());
         let key =
             (request.key.resource.as_str(), request.key.namespace.as_str(), name.unwrap_or(&request.key.name).as_str());
@@ -264,7 +271,8 @@ impl<'h> Epoch<'h> {
             let Some(&(number, is_certain)) = certain.or(claims.first().filter(|_| claims.len() == 1)) else {
                 continue;
             };
-            let (version, call) = (&mut self.versions[index], &mut calls[number]);
+            let version = &mut self.versions[index];
+            let call = &mut calls[number];
             (version.writer, call.effect) = (Some(number), Some(index));
             if is_certain {
                 version.not_before = call.pos;
@@ -273,7 +281,8 @@ impl<'h> Epoch<'h> {
                 call.sent.filter(|it| it.response.object.as_ref().is_some_and(|it| it.rv == version.revision));
             version.known = returned.map_or(version.known, |reply| version.known.min(reply.pos));
         }
-        let (mut not_before, mut known) = (0, usize::MAX);
+        let mut not_before = 0;
+        let mut known = usize::MAX;
         for version in &mut self.versions {
             not_before = not_before.max(version.not_before);
             version.not_before = not_before;
@@ -292,10 +301,11 @@ const CLAIM_DISTANCE_MAX: usize = 64;
 pub(super) fn index<'h>(
     history: &'h History,
     calls: &mut [Call<'h>],
-    calm: &Calm,
+    calm: &CalmPeriods,
     complete_before: usize,
 ) -> Vec<Epoch<'h>> {
-    let (mut epochs, mut epoch) = (Vec::new(), Epoch::default());
+    let mut epochs = Vec::new();
+    let mut epoch = Epoch::default();
     for (pos, record) in history.records.iter().enumerate() {
         match &record.event {
             Event::Store(change) => epoch.observe(pos, record.at, change),
@@ -303,7 +313,8 @@ pub(super) fn index<'h>(
                 (epoch.end, epoch.end_at) = (pos, record.at);
                 epoch.attribute(calls);
                 let recovered = calm.overdue(record.at, u64::MAX, ms(history.header.limits.catch_up_ms));
-                let (start_at, stable_at) = (record.at, recovered.unwrap_or(u64::MAX));
+                let start_at = record.at;
+                let stable_at = recovered.unwrap_or(u64::MAX);
                 let mut restored =
                     Epoch { start: pos, start_at, stable_at, backup: restore.revision, ..Epoch::default() };
                 for version in epoch.versions.iter().take_while(|it| it.revision <= restore.revision) {
@@ -342,7 +353,8 @@ impl<'a, 'h> Cursor<'a, 'h> {
     }
 
     pub(crate) fn select(&self, selector: &Selector<'a>) -> Vec<&'a Version<'h>> {
-        let (resource, namespace) = (selector.resource, selector.namespace);
+        let resource = selector.resource;
+        let namespace = selector.namespace;
         let range = self.live.range((resource, namespace, "")..);
         let range = range.take_while(|(key, _)| key.0 == resource && (namespace.is_empty() || key.1 == namespace));
         range.map(|(_, version)| *version).filter(|version| selector.matches(version.object)).collect()

@@ -17,7 +17,9 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 fn check(run: &Run<'_>, found: &mut Findings) {
     for (call, reply, epoch) in run.answered().filter(|(call, ..)| call.is_watch() && call.is_accepted()) {
         let server = &call.request.server;
-        let (mut event, mut bookmark, mut initial_end) = ((0, 0), (0, 0), None);
+        let mut event = (0, 0);
+        let mut bookmark = (0, 0);
+        let mut initial_end = None;
         for step in call.sent_steps().take_while(|step| step.pos < epoch.end) {
             match *step.step {
                 WatchStep::Event(_, ref item) if 0 < item.rv && item.rv <= bookmark.0 => {

@@ -21,14 +21,14 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 };
 
 /// A write that may have an effect left.
-struct Open<'a> {
+struct OpenWrite<'a> {
     call: &'a Call<'a>,
     /// The object that a delete has begun to remove. It may take several changes for that.
     removes: Option<&'a str>,
 }
 
 fn check(run: &Run<'_>, found: &mut Findings) {
-    let mut open = HashMap::<KeyRef<'_>, Vec<Open<'_>>>::new();
+    let mut open = HashMap::<KeyRef<'_>, Vec<OpenWrite<'_>>>::new();
     let mut rejected = HashMap::new();
     let mut writes = run.calls.iter().filter(|call| call.request.verb.is_write()).peekable();
     let mut flips: Vec<usize> = run.faults.iter().filter(|it| it.kind == "flip-owner").map(|it| it.pos).collect();
@@ -36,11 +36,12 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     for (epoch, version) in run.changes() {
         while let Some(call) = writes.next_if(|call| call.pos < version.known) {
             match may_have_effect(call) {
-                true => open.entry(call.target()).or_default().push(Open { call, removes: None }),
+                true => open.entry(call.target()).or_default().push(OpenWrite { call, removes: None }),
                 false => drop(rejected.insert(call.target(), call)),
             }
         }
-        let (key, namespace) = (key_ref(&version.object.key), version.object.key.namespace.as_str());
+        let key = key_ref(&version.object.key);
+        let namespace = version.object.key.namespace.as_str();
         if is_the_apiservers(epoch, version) {
             continue;
         }
@@ -54,7 +55,7 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         }
         // The harness prepares some objects without the proxy, and one fault writes to the store itself.
         // A history that begins in a running cluster may record an update before the object that it updates.
-        let presupposes = |it: &Open<'_>| it.call.request.verb != Verb::Create && epoch.prev(version).is_none();
+        let presupposes = |it: &OpenWrite<'_>| it.call.request.verb != Verb::Create && epoch.prev(version).is_none();
         let is_unrequested = open.get(&key).is_none_or(|open| !open.is_empty() && open.iter().all(presupposes))
             && !rejected.contains_key(&key);
         // In a cluster of the user's, other clients have objects of their own.
@@ -68,7 +69,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         }
         let suspect = rejected.get(&key).or(rejected.get(&(key.0, namespace, "")));
         let causes = suspect.into_iter().flat_map(|call| [call.pos, call.delivered.map_or(call.pos, |it| it.pos)]);
-        let (key, revision) = (&version.object.key, version.revision);
+        let key = &version.object.key;
+        let revision = version.revision;
         found.violation(version.pos, causes, format!("no request explains the change of {key} at revision {revision}"));
     }
 }
@@ -112,7 +114,7 @@ fn follows_its_service(epoch: &Epoch<'_>, version: &Version<'_>) -> bool {
         && epoch.version_at(("services", namespace, name), version.revision).is_some_and(|service| service.deleted)
 }
 
-fn use_one<'a>(open: &mut Vec<Open<'a>>, epoch: &Epoch<'_>, version: &Version<'a>) -> bool {
+fn use_one<'a>(open: &mut Vec<OpenWrite<'a>>, epoch: &Epoch<'_>, version: &Version<'a>) -> bool {
     let is_over = |call: &Call<'_>| call.sent.is_some_and(|it| it.response.code < 500 && it.pos < version.not_before);
     open.retain(|it| !is_over(it.call));
     let deadline = |call: &Call<'_>| call.sent.map_or(usize::MAX, |reply| reply.pos);
@@ -132,9 +134,11 @@ fn use_one<'a>(open: &mut Vec<Open<'a>>, epoch: &Epoch<'_>, version: &Version<'a
 }
 
 /// `None` if the request cannot have made the change. Lower if it can have made fewer others.
-fn rank(open: &Open<'_>, epoch: &Epoch<'_>, version: &Version<'_>) -> Option<u8> {
-    let (call, object) = (open.call, version.object);
-    let (request, before) = (call.request, epoch.prev(version).map(|it| it.revision));
+fn rank(open: &OpenWrite<'_>, epoch: &Epoch<'_>, version: &Version<'_>) -> Option<u8> {
+    let call = open.call;
+    let object = version.object;
+    let request = call.request;
+    let before = epoch.prev(version).map(|it| it.revision);
     let returned = call.sent.filter(|_| call.is_accepted()).and_then(|reply| reply.response.object.as_ref());
     let uids = [request.if_uid.as_str(), open.removes.unwrap_or_default(), returned.map_or("", |it| &it.uid)];
     let is_conditional = request.if_rv.is_some_and(|rv| rv > 0) && open.removes.is_none() && !version.is_create();

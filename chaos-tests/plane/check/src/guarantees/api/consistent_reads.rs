@@ -26,7 +26,9 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         let Some(selector) = Selector::of_request(request) else { continue };
         found.cases += u64::from(reply.response.is_success() || reply.response.code == 404);
         if let Some(missed) = missed(call, reply, epoch, &selector) {
-            let (server, key, revision) = (&request.server, &missed.object.key, missed.revision);
+            let server = &request.server;
+            let key = &missed.object.key;
+            let revision = missed.revision;
             let summary =
                 format!("a consistent read from {server} misses the earlier change of {key} at revision {revision}");
             found.violation(reply.pos, [missed.pos], summary);
@@ -40,7 +42,9 @@ fn missed<'a>(
     epoch: &'a Epoch<'a>,
     selector: &Selector<'_>,
 ) -> Option<&'a Version<'a>> {
-    let (key, response, floor) = (&call.request.key, reply.response, epoch.floor(call.pos));
+    let key = &call.request.key;
+    let response = reply.response;
+    let floor = epoch.floor(call.pos);
     if let Some(rv) = response.list.as_ref().map(|list| list.rv).or(call.initial_events_end().map(|(rv, _)| rv)) {
         let mut later = epoch.since(&key.resource, rv).take_while(|version| version.revision <= floor);
         return later.find(|version| version.concerns(selector));
@@ -65,7 +69,8 @@ mod tests {
     #[test]
     fn list_must_contain_completed_writes() {
         detects(&GUARANTEE, |h, bad| {
-            let (a, b) = (h.put(map("a")), h.put(map("b")));
+            let a = h.put(map("a"));
+            let b = h.put(map("b"));
             h.list(Wanted::Any, a.rv, &[&a]);
             h.list(Wanted::Latest, if bad { a.rv } else { b.rv }, &[]);
         });
@@ -74,7 +79,8 @@ mod tests {
     #[test]
     fn get_may_miss_only_concurrent_writes() {
         detects(&GUARANTEE, |h, bad| {
-            let (first, second) = (h.put(map("a")), h.put(map("a")));
+            let first = h.put(map("a"));
+            let second = h.put(map("a"));
             let id = h.request("ctl", Verb::Get, &map("a").key, |_| {});
             h.put(map("a"));
             h.respond(id, 200, |it| it.object = Some(if bad { first } else { second }));

@@ -25,7 +25,8 @@ const FENCED: &str = "no longer the leader";
 fn check(run: &Run<'_>, found: &mut Findings) {
     let identities = identities(run);
     for (call, reply, epoch) in run.answered() {
-        let (request, response) = (call.request, reply.response);
+        let request = call.request;
+        let response = reply.response;
         if !has_fitting_code(request, response) {
             let summary =
                 format!("{} sent the status {} with a response that has another", request.server, response.code);
@@ -34,7 +35,9 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         if let Some(is_true) = is_true_of_store(run, call, reply, epoch, &identities) {
             found.case();
             if !is_true {
-                let (server, key, reason) = (&request.server, &request.key, &response.reason);
+                let server = &request.server;
+                let key = &request.key;
+                let reason = &response.reason;
                 found.violation(reply.pos, [], format!("{server} rejected a request for {key} with a false {reason}"));
             }
         }
@@ -86,7 +89,9 @@ fn is_true_of_store(
     epoch: &Epoch<'_>,
     identities: &HashMap<&str, &str>,
 ) -> Option<bool> {
-    let (request, key, response) = (call.request, &call.request.key, reply.response);
+    let request = call.request;
+    let key = &call.request.key;
+    let response = reply.response;
     if response.is_success() || reply.pos >= epoch.complete_before {
         return None;
     }

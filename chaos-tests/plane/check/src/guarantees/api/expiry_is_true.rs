@@ -29,7 +29,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         if run.epoch_at(pos).start > 0 {
             continue;
         }
-        let (revision, Request { server, client, key, .. }) = (reached(call), call.request);
+        let revision = reached(call);
+        let Request { server, client, key, .. } = call.request;
         let spoils = |fault: &FaultSpan<'_>| {
             fault.pos < pos
                 && spoils_revisions(fault, &key.resource)
@@ -83,7 +84,8 @@ mod tests {
     #[test]
     fn compaction_excuses_only_earlier_revisions() {
         detects(&GUARANTEE, |h, bad| {
-            let (old, kind) = (h.write("ctl", map("a")), COMPACTING_FAULT.into());
+            let old = h.write("ctl", map("a"));
+            let kind = COMPACTING_FAULT.into();
             h.record(Fault { id: 0, step: FaultStep::Start { kind, targets: Vec::new(), impact: Impact::Cluster } });
             h.heal(0);
             h.wait(2_000);

@@ -9,7 +9,7 @@ use fairlead_plane_history::{Impact, Role, Side};
 
 use crate::Guarantee;
 use crate::findings::Findings;
-use crate::run::{Call, Calm, FaultSpan, Run, ms, seconds};
+use crate::run::{Call, CalmPeriods, FaultSpan, Run, ms, seconds};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-58",
@@ -37,7 +37,7 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         let affects = |fault: &&FaultSpan<'_>| fault.affects(client) || fault.targets(server);
         let excused =
             run.faults.iter().map(|it| (it.at, if affects(&it) { it.end_at } else { it.at }.saturating_add(detect)));
-        let healthy = Calm::between(excused.collect(), 0, run.final_at);
+        let healthy = CalmPeriods::between(excused.collect(), 0, run.final_at);
         // Slow requests during a fault are what is looked for, so only those before it can show overload.
         let was_overloaded = |at: u64| {
             run.is_overloaded(at.saturating_sub(ms(run.limits.catch_up_ms)), at.saturating_sub(ms(run.limits.slow_ms)))
@@ -64,7 +64,9 @@ fn check(run: &Run<'_>, found: &mut Findings) {
 }
 
 fn stall<'a>(run: &Run<'_>, calls: &[&'a Call<'a>], from: u64, until: u64) -> Option<(&'a Call<'a>, String)> {
-    let (limit, mut failed, mut failing_since) = (ms(run.limits.stall_ms), Vec::new(), None);
+    let limit = ms(run.limits.stall_ms);
+    let mut failed = Vec::new();
+    let mut failing_since = None;
     for &call in calls {
         let reply = call.delivered.filter(|reply| reply.at <= until);
         let ended = reply.map_or(until, |reply| reply.at);

@@ -20,10 +20,12 @@ const WINDOW_MS: u64 = 10_000;
 fn check(run: &Run<'_>, found: &mut Findings) {
     let mut scopes = BTreeMap::<_, (bool, Vec<usize>)>::new();
     for call in run.calls.iter().filter(|call| matches!(call.request.verb, Verb::List | Verb::Watch)) {
-        let (request, Some(life)) = (call.request, run.life(&call.request.client, call.pos)) else { continue };
-        if life.info.role == Role::Informer || run.is_from_component(call) {
+        let (request, Some(incarnation)) = (call.request, run.incarnation(&call.request.client, call.pos)) else {
+            continue;
+        };
+        if incarnation.info.role == Role::Informer || run.is_from_component(call) {
             let (is_watched, lists) =
-                scopes.entry((&request.client, life.start, request.scope(), &request.key.name)).or_default();
+                scopes.entry((&request.client, incarnation.start, request.scope(), &request.key.name)).or_default();
             *is_watched |= call.is_watch();
             if request.initial_events || !call.is_watch() && request.version != Version::Continue {
                 lists.push(call.pos);

@@ -21,7 +21,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     for (call, reply, epoch) in
         run.answered().filter(|(call, ..)| call.is_accepted() && call.request.verb != Verb::Create)
     {
-        let (request, key) = (call.request, &call.request.key);
+        let request = call.request;
+        let key = &call.request.key;
         let Some(written) = reply.response.object.as_ref().filter(|_| reply.response.code != 201) else { continue };
         if !request.if_uid.is_empty() && !written.uid.is_empty() && request.if_uid != written.uid {
             found.violation(reply.pos, [], format!("a write to {key} was applied to an object with another UID"));
@@ -39,7 +40,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     }
     let mut created = HashMap::new();
     for (epoch, version) in run.changes().filter(|(_, version)| !version.deleted && !version.object.uid.is_empty()) {
-        let (object, before) = (version.object, epoch.prev(version).map(|it| it.pos));
+        let object = version.object;
+        let before = epoch.prev(version).map(|it| it.pos);
         match version.old {
             None => {
                 if let Some(first) = created.insert(&object.uid, version.pos) {
@@ -66,7 +68,8 @@ mod tests {
     fn stale_update_is_rejected() {
         detects(&GUARANTEE, |h, bad| {
             h.put(map("a"));
-            let (first, second) = (h.send("x", &map("a"), |_| {}), h.send("y", &map("a"), |_| {}));
+            let first = h.send("x", &map("a"), |_| {});
+            let second = h.send("y", &map("a"), |_| {});
             h.accept(first, map("a"));
             if bad { drop(h.accept(second, map("a"))) } else { h.respond(second, 409, |_| {}) }
         });

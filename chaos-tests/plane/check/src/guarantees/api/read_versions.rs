@@ -21,7 +21,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     for (call, reply, epoch) in
         run.answered().filter(|(call, reply, _)| !call.request.verb.is_write() && reply.response.is_success())
     {
-        let (request, server) = (call.request, &call.request.server);
+        let request = call.request;
+        let server = &call.request.server;
         let missed = |rv, wanted| {
             let version = epoch.version_at(crate::run::key_ref(&request.key), wanted);
             version.filter(|it| request.verb == Verb::Get && 0 < rv && rv < it.revision)
@@ -48,11 +49,13 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             Version::Any if run.is_external() => {}
             // Upstream serves such lists from the store until its cache is ready, and then from an older cache.
             Version::Any => {
-                let Some(life) = run.life(server, call.pos).filter(|it| !it.info.foreign && reply.pos < it.end) else {
+                let Some(incarnation) =
+                    run.incarnation(server, call.pos).filter(|it| !it.info.foreign && reply.pos < it.end)
+                else {
                     continue;
                 };
                 found.case();
-                let before = cached.insert((life.start, epoch.start, &request.key.resource), (rv, reply.pos));
+                let before = cached.insert((incarnation.start, epoch.start, &request.key.resource), (rv, reply.pos));
                 let Some((newer, pos)) = before.filter(|&(_, pos)| pos < call.pos) else { continue };
                 if epoch.since(&request.key.resource, rv).next().is_some_and(|it| it.revision <= newer) {
                     found.violation(
@@ -81,7 +84,8 @@ mod tests {
     #[test]
     fn get_has_the_requested_revision() {
         detects(&GUARANTEE, |h, bad| {
-            let (first, second) = (h.put(map("a")), h.put(map("a")));
+            let first = h.put(map("a"));
+            let second = h.put(map("a"));
             let id = h.request("ctl", Verb::Get, &map("a").key, |it| it.version = Version::AtLeast(second.rv + 1));
             h.respond(id, 200, |it| it.object = Some(if bad { first } else { second }));
         });
@@ -90,7 +94,8 @@ mod tests {
     #[test]
     fn cache_goes_back_only_with_a_restart() {
         detects(&GUARANTEE, |h, bad| {
-            let (a, b) = (h.put(map("a")), h.put(map("b")));
+            let a = h.put(map("a"));
+            let b = h.put(map("b"));
             h.list(Version::Any, b.rv, &[]);
             if !bad {
                 h.start("api", fairlead_plane_history::Role::Apiserver);

@@ -8,7 +8,7 @@ use super::pages::{Pages, Start, path};
 use crate::Guarantee;
 use crate::describe::item;
 use crate::findings::Findings;
-use crate::run::{Call, Cursor, Epoch, Run, Seen, Selector, item_key, key_ref};
+use crate::run::{Call, Cursor, Epoch, ObservedObject, Run, Selector, item_key, key_ref};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-53",
@@ -22,15 +22,18 @@ struct Listed<'a> {
     call: &'a Call<'a>,
     pos: usize,
     rv: u64,
-    items: Vec<Seen<'a>>,
+    items: Vec<ObservedObject<'a>>,
     start: Start,
     is_last: bool,
 }
 
 fn check(run: &Run<'_>, found: &mut Findings) {
-    let (mut lists, mut pages) = (Vec::new(), Pages::default());
+    let mut lists = Vec::new();
+    let mut pages = Pages::default();
     for (call, reply) in run.calls.iter().filter_map(|call| Some((call, call.sent?))) {
-        let (request, response, pos) = (call.request, reply.response, reply.pos);
+        let request = call.request;
+        let response = reply.response;
+        let pos = reply.pos;
         if response.code == 410 && request.version == Wanted::Continue {
             pages.expire(request);
         }
@@ -42,14 +45,14 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         let epoch = run.stable_epoch(call.pos, pos).filter(|epoch| has_versions || epoch.stores(&request.key.resource));
         let Some(epoch) = epoch.filter(|_| response.is_success()) else { continue };
         if let Some((list, start)) = page {
-            let items = Seen::all(&list.items, pos).collect();
+            let items = ObservedObject::all(&list.items, pos).collect();
             lists.push((epoch, Listed { call, pos, rv: list.rv, items, start, is_last: !list.more }));
         } else if call.is_watch() {
             lists.extend(streamed(call).filter(|list| list.pos < epoch.end).map(|list| (epoch, list)));
         } else if let Some(got) = response.object.as_ref().filter(|_| request.verb == Verb::Get) {
             found.case();
             let is_other = item_key(&request.key.resource, got) != key_ref(&request.key);
-            let flaw = run.flaw(epoch, &request.key.resource, Seen::one(got, pos), false);
+            let flaw = run.flaw(epoch, &request.key.resource, ObservedObject::one(got, pos), false);
             if let Some((cause, problem)) = flaw.or(is_other.then_some((None, "which was not asked for"))) {
                 found.violation(pos, cause, format!("{} returned {}, {problem}", request.server, item(got)));
             }
@@ -76,21 +79,24 @@ fn check(run: &Run<'_>, found: &mut Findings) {
 
 /// The state that a watch has sent when its initial events are certainly over.
 fn streamed<'a>(call: &'a Call<'a>) -> Option<Listed<'a>> {
-    let (is_marked, mut items, mut repeated) = (call.request.initial_events, BTreeMap::new(), Vec::new());
+    let is_marked = call.request.initial_events;
+    let mut items = BTreeMap::new();
+    let mut repeated = Vec::new();
     if !is_marked && matches!(call.request.version, Wanted::AtLeast(_)) {
         return None;
     }
     for step in call.sent_steps() {
         let rv = match *step.step {
             WatchStep::Event(EventType::Added, ref item) => {
-                repeated.extend(items.insert(item_key("", item), Seen::one(item, step.pos)));
+                repeated.extend(items.insert(item_key("", item), ObservedObject::one(item, step.pos)));
                 continue;
             }
             WatchStep::Event(_, ref item) if !is_marked => item.rv.saturating_sub(1),
             WatchStep::Event(kind, ref item) => {
                 let was_added = items.remove(&item_key("", item)).is_some();
                 items.extend(
-                    (was_added && kind == EventType::Modified).then(|| (item_key("", item), Seen::one(item, step.pos))),
+                    (was_added && kind == EventType::Modified)
+                        .then(|| (item_key("", item), ObservedObject::one(item, step.pos))),
                 );
                 continue;
             }
@@ -110,7 +116,8 @@ fn difference<'a>(
     cursor: &Cursor<'a, '_>,
     list: &Listed<'a>,
 ) -> Option<(Option<usize>, String)> {
-    let (resource, selector) = (&list.call.request.key.resource, Selector::of_request(list.call.request));
+    let resource = &list.call.request.key.resource;
+    let selector = Selector::of_request(list.call.request);
     if epoch.is_future(list.rv, list.pos) {
         return Some((None, "is ahead of the store".to_owned()));
     }
@@ -130,7 +137,7 @@ fn difference<'a>(
             return Some((None, format!("has {} twice", item(got))));
         }
     }
-    let bound = |seen: Option<&Seen<'_>>| seen.map(|seen| path(&seen.item.namespace, &seen.item.name));
+    let bound = |seen: Option<&ObservedObject<'_>>| seen.map(|seen| path(&seen.item.namespace, &seen.item.name));
     let after = match &list.start {
         Start::After(end) => end.clone(),
         Start::Unknown => bound(list.items.first())?,
@@ -154,7 +161,8 @@ mod tests {
     #[test]
     fn list_has_no_deleted_object() {
         detects(&GUARANTEE, |h, bad| {
-            let (a, gone) = (h.put(map("a")), h.remove(map("a")));
+            let a = h.put(map("a"));
+            let gone = h.remove(map("a"));
             h.list(Wanted::Any, if bad { gone.rv } else { a.rv }, &[&a]);
         });
     }
@@ -162,7 +170,9 @@ mod tests {
     #[test]
     fn page_lacks_nothing_before_its_last_item() {
         detects(&GUARANTEE, |h, bad| {
-            let (a, b, c) = (h.put(map("a")), h.put(map("b")), h.put(map("c")));
+            let a = h.put(map("a"));
+            let b = h.put(map("b"));
+            let c = h.put(map("c"));
             let id = h.request("ctl", Verb::List, &map("").key, |_| {});
             let list = List { rv: c.rv, items: vec![if bad { b } else { a }], more: true };
             h.respond(id, 200, |it| it.list = Some(list));
@@ -172,7 +182,8 @@ mod tests {
     #[test]
     fn streamed_list_has_all_selected_objects() {
         detects(&GUARANTEE, |h, bad| {
-            let (a, b) = (h.put(map("a").label("app", "x")), h.put(map("b").label("app", if bad { "x" } else { "y" })));
+            let a = h.put(map("a").label("app", "x"));
+            let b = h.put(map("b").label("app", if bad { "x" } else { "y" }));
             let id = h.watch(|it| (it.initial_events, it.labels) = (true, "app=x".into()));
             h.event(id, EventType::Added, &a);
             h.bookmark(id, b.rv, true);
@@ -182,7 +193,8 @@ mod tests {
     #[test]
     fn list_has_no_object_that_a_restore_undid() {
         detects(&GUARANTEE, |h, bad| {
-            let (old, ghost) = (h.put(map("old")), h.put(map("ghost")));
+            let old = h.put(map("old"));
+            let ghost = h.put(map("ghost"));
             h.restore(old.rv);
             h.list(Wanted::Latest, ghost.rv, &[&ghost, &old]);
             h.wait(6_000);

@@ -119,7 +119,8 @@ pub(super) fn require_successes(run: &Run<'_>, found: &mut Findings) {
 pub(super) fn limit_failures(run: &Run<'_>, found: &mut Findings) {
     for (kind, calls) in by_kind(run) {
         let healthy = healthy_periods(run, &calls[0].0.request.server);
-        let (mut sent, mut failures) = (0, Vec::new());
+        let mut sent = 0;
+        let mut failures = Vec::new();
         for (call, outcome) in &calls {
             let ended = if let Outcome::Failed(pos, _) = outcome { run.at(*pos) } else { call.at };
             if healthy.total(call.at, ended.saturating_add(1)) > ended.saturating_sub(call.at) {

@@ -16,7 +16,7 @@ use super::request_kinds::{FINAL_CHECK, Kind, is_streaming_off, limit_failures, 
 use crate::Guarantee;
 use crate::describe::action;
 use crate::findings::Findings;
-use crate::run::{Call, Calm, FaultSpan, Run, ms, seconds};
+use crate::run::{Call, CalmPeriods, FaultSpan, Run, ms, seconds};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-59",
@@ -30,7 +30,7 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 pub(super) const FAILURES_MIN: usize = 3;
 
 /// Consecutive requests of one kind by one client that were not served.
-struct Streak {
+struct FailureStreak {
     first: usize,
     /// The healthy time that they took.
     waited: u64,
@@ -57,19 +57,22 @@ fn check(run: &Run<'_>, found: &mut Findings) {
 
 /// Requests are of one kind if they have the same client, verb, resource and `form`.
 fn check_streaks<'h, F: Copy + Eq + Hash>(run: &Run<'h>, found: &mut Findings, form: impl Fn(&'h Request) -> F) {
-    let (bound, mut healthy, mut streaks) = (ms(run.limits.catch_up_ms), HashMap::new(), HashMap::new());
+    let bound = ms(run.limits.catch_up_ms);
+    let mut healthy = HashMap::new();
+    let mut streaks = HashMap::new();
     for call in &run.calls {
         let Request { client, server, verb, key, .. } = call.request;
         let healthy = &*healthy.entry(server).or_insert_with(|| healthy_periods(run, server));
         let is_healthy =
             |from: u64, to: u64| healthy.within(from, to.saturating_add(1)).eq([(from, to.saturating_add(1))]);
-        let (failure, kind) = (failure(run, call), (client, verb, &key.resource, form(call.request)));
+        let failure = failure(run, call);
+        let kind = (client, verb, &key.resource, form(call.request));
         if failure.is_none() && call.sent.is_some() {
             let could_fail = !run.is_external() || client == FINAL_CHECK || healthy.total(call.at, u64::MAX) > bound;
             found.cases += u64::from(could_fail && is_healthy(call.at, call.at));
         }
-        let streak = streaks.entry(kind).or_insert(Streak { first: call.pos, waited: 0, failures: Vec::new() });
-        let gone = run.life(client, call.pos).map_or(usize::MAX, |life| life.stop);
+        let streak = streaks.entry(kind).or_insert(FailureStreak { first: call.pos, waited: 0, failures: Vec::new() });
+        let gone = run.incarnation(client, call.pos).map_or(usize::MAX, |incarnation| incarnation.stop);
         // An external apiserver that was paused responds long after its client has left it for another one.
         let given_up = call.delivered.filter(|_| run.is_external());
         let ended = given_up.or(call.sent).or(call.delivered).map_or(gone, |reply| reply.pos);
@@ -87,7 +90,8 @@ fn check_streaks<'h, F: Copy + Eq + Hash>(run: &Run<'h>, found: &mut Findings, f
             && healthy.total(streak.failures[0], call.at) > bound
             && !found.is_in_doubt
         {
-            let (kind, bound) = (Kind::of(call.request).name(), seconds(bound));
+            let kind = Kind::of(call.request).name();
+            let bound = seconds(bound);
             found.doubt(format!("between faults, {client}'s requests to {kind} got {problem} for over {bound} in all"));
         }
         let problem = match &failure {
@@ -97,7 +101,8 @@ fn check_streaks<'h, F: Copy + Eq + Hash>(run: &Run<'h>, found: &mut Findings, f
             // The user may inject faults that the history lacks, so only a lasting failure counts.
             Some(_) if run.is_external() => None,
             Some((pos, _)) => {
-                let (from, to) = (if *pos > ended { run.at(*pos) } else { call.at }, run.at(*pos));
+                let from = if *pos > ended { run.at(*pos) } else { call.at };
+                let to = run.at(*pos);
                 failure.clone().filter(|_| is_healthy(from, to) && !run.is_overloaded(from, to))
             }
             None => None,
@@ -114,28 +119,35 @@ fn check_streaks<'h, F: Copy + Eq + Hash>(run: &Run<'h>, found: &mut Findings, f
     }
 }
 
-pub(super) fn healthy_periods(run: &Run<'_>, server: &str) -> Calm {
+pub(super) fn healthy_periods(run: &Run<'_>, server: &str) -> CalmPeriods {
     let spares_it = |fault: &FaultSpan<'_>| {
         let mut targets = run.processes.iter().filter(|(name, _)| fault.targets(name)).peekable();
         // A target that is no process of the history is the store, or a flood.
         fault.impact == Impact::Targets
             && targets.peek().is_some()
-            && targets.all(|(name, log)| *name != server && log.lives.iter().all(|it| it.info.role != Role::Store))
+            && targets
+                .all(|(name, log)| *name != server && log.incarnations.iter().all(|it| it.info.role != Role::Store))
     };
     let faults = run.faults.iter().filter(|fault| !spares_it(fault));
     let recovery = if run.is_external() { 0 } else { ms(run.limits.catch_up_ms) };
     let disturbed = faults.map(|fault| (fault.at, fault.end_at.saturating_add(recovery)));
-    Calm::between(disturbed.collect(), run.phase(Phase::Faults).map_or(u64::MAX, |pos| run.at(pos)), run.final_at)
+    CalmPeriods::between(
+        disturbed.collect(),
+        run.phase(Phase::Faults).map_or(u64::MAX, |pos| run.at(pos)),
+        run.final_at,
+    )
 }
 
 /// The position and the description of a failure that the request itself does not explain.
 pub(super) fn failure(run: &Run<'_>, call: &Call<'_>) -> Option<(usize, String)> {
-    let (request, epoch) = (call.request, run.epoch_at(call.pos));
+    let request = call.request;
+    let epoch = run.epoch_at(call.pos);
     let Some(reply) = call.sent else {
         let broken = call.delivered.filter(|reply| reply.response.side == Side::Both);
         return broken.map(|reply| (reply.pos, format!("a broken connection: {}", reply.response.message)));
     };
-    let (response, is_foreign) = (reply.response, run.has_foreign_server(call));
+    let response = reply.response;
+    let is_foreign = run.has_foreign_server(call);
     let is_stored = request.subresource.is_empty() && epoch.stores(&request.key.resource);
     let Some((pos, code, reason)) = call.error() else {
         let has_body = response.list.is_some() || response.object.is_some() || call.is_watch() || call.is_removal();

@@ -9,14 +9,14 @@ use fairlead_plane_history::{EventType, Item, Version as Wanted, WatchStep};
 
 use crate::run::{Call, Cursor, Epoch, Selector, Step, Version, item_key, key_ref};
 
-pub(super) enum Flaw<'a> {
+pub(super) enum StreamDefect<'a> {
     Skipped(&'a Version<'a>),
     Unexpected(EventType, &'a Item),
 }
 
 #[derive(Default)]
 pub(super) struct Replayed<'a> {
-    pub(super) flaw: Option<(usize, Flaw<'a>)>,
+    pub(super) flaw: Option<(usize, StreamDefect<'a>)>,
     /// The last step that was right.
     pub(super) last_pos: Option<usize>,
     /// The change that a flawless stream would send next.
@@ -38,7 +38,8 @@ pub(super) fn start(call: &Call<'_>) -> Option<(u64, usize)> {
 
 /// Whether the additions that a watch sent before a position are the selected objects at `revision` or at a later one.
 pub(super) fn has_sent_state(call: &Call<'_>, epoch: &Epoch<'_>, revision: u64, before: usize) -> Option<bool> {
-    let (selector, mut cursor) = (Selector::of_request(call.request)?, Cursor::new(epoch));
+    let selector = Selector::of_request(call.request)?;
+    let mut cursor = Cursor::new(epoch);
     let sent = call.sent_steps().take_while(|step| step.pos < before).filter_map(|step| match step.step {
         WatchStep::Event(_, item) => Some((item_key(selector.resource, item), item.rv)),
         _ => None,
@@ -59,7 +60,8 @@ pub(super) fn replay<'a>(
     epoch: &'a Epoch<'a>,
     mut matched: impl FnMut(&'a Version<'a>, Step<'a>),
 ) -> Replayed<'a> {
-    let (request, mut replayed) = (call.request, Replayed::default());
+    let request = call.request;
+    let mut replayed = Replayed::default();
     let (resource, Some(selector)) = (&request.key.resource, Selector::of_request(request)) else { return replayed };
     let Some((start, from)) = start(call) else { return replayed };
     let steps = call.sent_steps().skip_while(|step| step.pos < from).take_while(|step| step.pos < epoch.end);
@@ -73,16 +75,16 @@ pub(super) fn replay<'a>(
         let flaw = match *step.step {
             WatchStep::Event(_, ref item) if !epoch.covers(item.rv, step.pos) => return replayed,
             WatchStep::Event(kind, ref item) => match expected.next() {
-                Some(version) if version.revision < item.rv => Flaw::Skipped(version),
+                Some(version) if version.revision < item.rv => StreamDefect::Skipped(version),
                 Some(version) if is_event_of(version, &selector, kind, item) => {
                     matched(version, step);
                     replayed.last_pos = Some(step.pos);
                     continue;
                 }
-                _ => Flaw::Unexpected(kind, item),
+                _ => StreamDefect::Unexpected(kind, item),
             },
             WatchStep::Bookmark { rv, .. } => match expected.next_if(|version| version.revision <= rv) {
-                Some(version) => Flaw::Skipped(version),
+                Some(version) => StreamDefect::Skipped(version),
                 None => continue,
             },
             WatchStep::Undecodable => return replayed,

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use fairlead_plane_history::{EventType, WatchStep};
 
-use super::stream::{Flaw, replay};
+use super::stream::{StreamDefect, replay};
 use crate::Guarantee;
 use crate::describe::{event_type, item};
 use crate::findings::Findings;
-use crate::run::{Run, Seen};
+use crate::run::{ObservedObject, Run};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-52",
@@ -23,7 +23,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     let mut lost = BTreeMap::new();
     for (call, _, epoch) in run.answered().filter(|(call, ..)| call.is_watch() && call.is_accepted()) {
         let replayed = replay(call, epoch, |_, _| found.case());
-        let (server, client) = (&call.request.server, &call.request.client);
+        let server = &call.request.server;
+        let client = &call.request.client;
         if let Some(step) = call.sent_steps().find(|step| *step.step == WatchStep::Undecodable) {
             found.violation(step.pos, [], format!("{server} sent {client} an event that cannot be decoded"));
         }
@@ -33,22 +34,24 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 let mut steps = call.sent_steps().take_while(|step| step.pos < epoch.end);
                 let wrong = steps.find_map(|step| {
                     let WatchStep::Event(kind, got) = step.step else { return None };
-                    let flaw = run.flaw(epoch, resource, Seen::one(got, step.pos), *kind == EventType::Deleted)?;
+                    let flaw =
+                        run.flaw(epoch, resource, ObservedObject::one(got, step.pos), *kind == EventType::Deleted)?;
                     Some((step.pos, got, flaw))
                 });
                 if let Some((pos, got, (cause, problem))) = wrong {
                     found.violation(pos, cause, format!("{server} sent {client} {}, {problem}", item(got)));
                 }
             }
-            Some((pos, Flaw::Skipped(version))) if run.is_external() => {
+            Some((pos, StreamDefect::Skipped(version))) if run.is_external() => {
                 lost.entry(version.revision).or_insert((pos, replayed.last_pos, version, server, 0)).4 += 1;
             }
-            Some((pos, Flaw::Skipped(version))) => {
-                let (key, revision) = (&version.object.key, version.revision);
+            Some((pos, StreamDefect::Skipped(version))) => {
+                let key = &version.object.key;
+                let revision = version.revision;
                 let summary = format!("{server} never sent {client} the change of {key} at revision {revision}");
                 found.violation(pos, replayed.last_pos.into_iter().chain([version.pos]), summary);
             }
-            Some((pos, Flaw::Unexpected(kind, got))) => {
+            Some((pos, StreamDefect::Unexpected(kind, got))) => {
                 let summary = format!(
                     "{server} sent {client} {} {}, which is not the store's next change",
                     event_type(kind),
@@ -82,7 +85,8 @@ mod tests {
             detects(&GUARANTEE, |h, bad| {
                 h.put(map("a"));
                 let id = h.watch(|_| {});
-                let (gone, b) = (h.remove(map("a")), h.put(map("b")));
+                let gone = h.remove(map("a"));
+                let b = h.put(map("b"));
                 if !bad {
                     h.event(id, Deleted, &gone);
                 }
@@ -106,7 +110,8 @@ mod tests {
         detects(&GUARANTEE, |h, bad| {
             h.put(map("a").label("app", "x"));
             let id = h.watch(|it| it.labels = "app=x".into());
-            let (_, a) = (h.put(map("other")), h.put(map("a")));
+            let _ = h.put(map("other"));
+            let a = h.put(map("a"));
             h.event(id, if bad { Modified } else { Deleted }, &a);
         });
     }
@@ -114,7 +119,8 @@ mod tests {
     #[test]
     fn watch_without_a_version_is_checked_after_its_synthetic_events() {
         detects(&GUARANTEE, |h, bad| {
-            let (b, a) = (h.put(map("b")), h.put(map("a")));
+            let b = h.put(map("b"));
+            let a = h.put(map("a"));
             let id = h.watch(|it| it.version = Version::Any);
             h.event(id, Added, &a);
             h.event(id, Added, &b);

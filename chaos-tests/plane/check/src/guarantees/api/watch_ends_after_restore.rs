@@ -18,7 +18,7 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         let Some(restored) = run.epochs.iter().find(|epoch| epoch.start > call.pos) else { continue };
         let is_open_at = |at| {
             call.end().is_none_or(|end| end.at > at)
-                && run.life(&call.request.client, call.pos).is_none_or(|it| run.at(it.stop) > at)
+                && run.incarnation(&call.request.client, call.pos).is_none_or(|it| run.at(it.stop) > at)
         };
         let seen = call.sent_steps().take_while(|step| step.pos < restored.start).filter_map(|step| match step.step {
             WatchStep::Event(_, Item { rv, .. }) | WatchStep::Bookmark { rv, .. } => Some((*rv, step.pos)),
@@ -33,7 +33,9 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         }
         found.case();
         if is_open_at(restored.stable_at) {
-            let (client, server, resource) = (&call.request.client, &call.request.server, &call.request.key.resource);
+            let client = &call.request.client;
+            let server = &call.request.server;
+            let resource = &call.request.key.resource;
             let summary = format!(
                 "{server} still kept the watch of {client} on {resource} open at {}, although the restore undid its revision {rv}",
                 seconds(restored.stable_at)
@@ -53,7 +55,8 @@ mod tests {
     fn watch_past_the_backup_must_end() {
         detects(&GUARANTEE, |h, bad| {
             let backup = h.put(map("old")).rv;
-            let (id, _idle) = (h.watch(|_| {}), h.watch(|_| {}));
+            let id = h.watch(|_| {});
+            let _idle = h.watch(|_| {});
             let ghost = h.put(map("ghost"));
             h.event(id, EventType::Added, &ghost);
             h.restore(backup);

@@ -25,7 +25,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         let due = |version: &Version<'_>, until| run.calm.overdue(since(version), until, bound);
         let is_slow = |version: &Version<'_>, until| run.is_external() && run.calm.total(since(version), until) > bound;
         let closed_at = call.end().map_or(u64::MAX, |end| end.at).min(epoch.end_at);
-        let gone_at = run.life(&call.request.client, call.pos).map_or(u64::MAX, |life| run.at(life.stop));
+        let gone_at =
+            run.incarnation(&call.request.client, call.pos).map_or(u64::MAX, |incarnation| run.at(incarnation.stop));
         // Until the replay starts, a watch without a version has sent only additions.
         let before = start(call).map_or(usize::MAX, |(_, pos)| pos);
         let until = run.at(before).min(closed_at).min(gone_at);
@@ -41,7 +42,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 found.violation(reply.pos, [call.pos], summary);
             }
         }
-        let (mut late, mut slow) = (None, None);
+        let mut late = None;
+        let mut slow = None;
         let replayed = replay(call, epoch, |version, step| {
             // The event counts only if the watch lived long enough to be late with it.
             found.cases += u64::from(due(version, closed_at.min(gone_at)).is_some());
@@ -50,11 +52,15 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         });
         let unsent = replayed.unsent.and_then(|version| Some((version, due(version, closed_at.min(gone_at))?)));
         if let Some((version, due)) = late.or(unsent) {
-            let (server, client, key) = (&call.request.server, &call.request.client, &version.object.key);
+            let server = &call.request.server;
+            let client = &call.request.client;
+            let key = &version.object.key;
             let summary = format!("{server} had not sent {client} the change of {key} by {}", seconds(due));
             found.violation(version.pos, [call.pos], summary);
         } else if let Some(version) = slow.or(replayed.unsent.filter(|it| is_slow(it, closed_at.min(gone_at)))) {
-            let (client, key, bound) = (&call.request.client, &version.object.key, seconds(bound));
+            let client = &call.request.client;
+            let key = &version.object.key;
+            let bound = seconds(bound);
             found.doubt(format!("between faults, {client} waited over {bound} in all for the change of {key}"));
         }
     }

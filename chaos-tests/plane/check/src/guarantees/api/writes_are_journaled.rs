@@ -24,14 +24,16 @@ const CLOCK_ERROR_MS: u64 = 100;
 
 fn check(run: &Run<'_>, found: &mut Findings) {
     let Some(journal) = run.contents.values().find_map(|content| content.journal.as_deref()) else { return };
-    let (mut entries, mut excused) = (HashMap::<_, usize>::new(), 0);
+    let mut entries = HashMap::<_, usize>::new();
+    let mut excused = 0;
     for (revision, name, at) in &journal.entries {
         // A restore makes the store use revisions again.
         *entries.entry((run.epoch_at(run.pos_at(*at)).start, *revision, name.as_str())).or_default() += 1;
     }
     for (call, reply, _) in run.answered().filter(|(_, reply, _)| reply.at < journal.at) {
         let Some((epoch, version)) = run.effect(call) else { continue };
-        let (key, server) = (&version.object.key, &call.request.server);
+        let key = &version.object.key;
+        let server = &call.request.server;
         // An update or a delete that changes nothing may be credited with the write of a request that got no response.
         let is_certain = call.request.verb == Verb::Create && !call.is_removal() || version.not_before == call.pos;
         let problem = match entries.get(&(epoch.start, version.revision, key.name.as_str())) {
@@ -58,7 +60,9 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                         && *since <= reply.at + ms(CLOCK_ERROR_MS)
                         && call.at.saturating_sub(ms(CLOCK_ERROR_MS)) <= *until
                 });
-                let was_stopped = run.life(server, call.pos).is_none_or(|life| life.stop <= run.pos_at(journal.at));
+                let was_stopped = run
+                    .incarnation(server, call.pos)
+                    .is_none_or(|incarnation| incarnation.stop <= run.pos_at(journal.at));
                 match gap {
                     Some((_, since, _)) if was_stopped || *since == 0 => {
                         excused += 1;
@@ -105,8 +109,9 @@ mod tests {
                 h.process(if is_killed { "api" } else { "ctl" }, ProcessStep::Kill);
                 h.wait(5_000);
             });
-            let (mut journal, mut contents, mut found) =
-                (ChangeJournal::default(), Contents::new(), Findings::default());
+            let mut journal = ChangeJournal::default();
+            let mut contents = Contents::new();
+            let mut found = Findings::default();
             (journal.at, journal.entries) = (ms(9_500), vec![(2, "a".to_owned(), ms(5_000)); copies]);
             journal.gaps.extend(gap.map(|(apiserver, until)| (apiserver.to_owned(), 1, ms(until))));
             contents.entry(0).or_default().journal = Some(journal.into());

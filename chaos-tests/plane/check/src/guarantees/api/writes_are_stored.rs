@@ -5,7 +5,7 @@ use fairlead_plane_history::{Facts, Item, Verb};
 use crate::Guarantee;
 use crate::describe::{action, item};
 use crate::findings::Findings;
-use crate::run::{Call, Epoch, KeyRef, Reply, Run, Seen, Selector, Version, item_key, key_ref, pod_facts};
+use crate::run::{Call, Epoch, KeyRef, ObservedObject, Reply, Run, Selector, Version, item_key, key_ref, pod_facts};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-55",
@@ -24,7 +24,8 @@ struct Accepted<'a> {
 
 fn check<'a>(run: &'a Run<'a>, found: &mut Findings) {
     for (call, reply, epoch) in run.answered().filter(|(call, ..)| call.request.verb.is_write() && call.is_accepted()) {
-        let (request, accepted) = (call.request, Accepted { run, call, reply, epoch });
+        let request = call.request;
+        let accepted = Accepted { run, call, reply, epoch };
         // Reviews and the like are never stored, and have no version.
         let returned = reply.response.object.as_ref().filter(|it| it.rv > 0 || epoch.stores(&request.key.resource));
         let is_known = reply.pos < epoch.complete_before && epoch.stores(&request.key.resource);
@@ -75,7 +76,7 @@ impl<'a> Accepted<'a> {
                 Some("which it did not create")
             }
             () if may_have_removed => None,
-            () if run.differs(Seen::one(written, reply.pos), version) => {
+            () if run.differs(ObservedObject::one(written, reply.pos), version) => {
                 Some("whose content differs from the stored one")
             }
             () if !self.has_what_was_sent(version) => Some("which lacks what the request had"),
@@ -86,7 +87,8 @@ impl<'a> Accepted<'a> {
     /// Defaults and admission may add to an object. What a webhook or a policy does to it is unknown.
     fn has_what_was_sent(&self, version: &Version<'_>) -> bool {
         let entries = |pos| self.run.contents.get(&pos).map_or(&[][..], |content| &content.entries);
-        let (stored, body) = (version.object, self.call.request.body.as_ref());
+        let stored = version.object;
+        let body = self.call.request.body.as_ref();
         ["mutatingwebhookconfigurations", "mutatingadmissionpolicies"].iter().any(|it| self.epoch.stores(it))
             || entries(self.call.pos).iter().all(|entry| entries(version.pos).contains(entry))
                 && body.is_none_or(|sent| {
@@ -99,7 +101,8 @@ impl<'a> Accepted<'a> {
 
     fn removal_problem(&self, returned: Option<&Item>) -> Option<String> {
         let &Accepted { run, call, reply, epoch } = self;
-        let (request, resource) = (call.request, &call.request.key.resource);
+        let request = call.request;
+        let resource = &call.request.key.resource;
         let uids = [request.if_uid.as_str(), returned.map_or("", |item| &item.uid)];
         let states =
             || self.states(call.target()).filter(|it| uids.iter().all(|uid| ["", &it.object.uid].contains(uid)));
@@ -119,12 +122,14 @@ impl<'a> Accepted<'a> {
         let version = states().find(|it| it.revision == returned.rv);
         let state = version.and_then(|it| if it.deleted { epoch.prev(it) } else { Some(it) });
         let is_wrong = item_key(resource, returned) != call.target()
-            || returned.rv > 0 && state.is_none_or(|state| run.body_differs(Seen::one(returned, reply.pos), state));
+            || returned.rv > 0
+                && state.is_none_or(|state| run.body_differs(ObservedObject::one(returned, reply.pos), state));
         is_wrong.then(|| format!("it returned {}, which differs from what it deleted", item(returned)))
     }
 
     fn collection_problem(&self) -> Option<String> {
-        let (selector, floor) = (Selector::of_request(self.call.request)?, self.epoch.floor(self.call.pos));
+        let selector = Selector::of_request(self.call.request)?;
+        let floor = self.epoch.floor(self.call.pos);
         let is_complete = self.reply.response.list.as_ref().is_none_or(|list| !list.more);
         let earlier = self.epoch.since(selector.resource, 0).take_while(|it| is_complete && it.revision <= floor);
         let mut current = earlier.filter(|it| self.epoch.next(it).is_none_or(|next| next.revision > floor));

@@ -5,7 +5,7 @@ use fairlead_plane_history::Facts;
 use super::desired::believable;
 use crate::Guarantee;
 use crate::findings::Findings;
-use crate::run::{Run, World, is_active, pod_facts};
+use crate::run::{ObjectIndex, Run, is_active, pod_facts};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-75",
@@ -17,11 +17,11 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 fn check(run: &Run<'_>, found: &mut Findings) {
     let target = |object| pod_facts(object).map(|pod| &pod.target_node).filter(|node| !node.is_empty());
     for epoch in &run.epochs {
-        World::replay(epoch, |world, version| {
+        ObjectIndex::replay(epoch, |objects, version| {
             let is_new_pod =
                 version.is_checked && version.is_create() && is_active(version.object) && !run.is_by_user(version);
             let Some((set, node)) =
-                world.controller_of(version.object).zip(target(version.object)).filter(|_| is_new_pod)
+                objects.controller_of(version.object).zip(target(version.object)).filter(|_| is_new_pod)
             else {
                 return;
             };
@@ -31,7 +31,7 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             let Some(allowed) = allowed.max() else { return };
             found.case();
             let pods: Vec<_> =
-                world.active_pods(set.object).into_iter().filter(|it| target(it.object) == Some(node)).collect();
+                objects.active_pods(set.object).into_iter().filter(|it| target(it.object) == Some(node)).collect();
             if pods.len() > allowed {
                 let created = pods.iter().filter_map(|pod| epoch.back_from(pod).last()).map(|it| it.pos);
                 found.violation(

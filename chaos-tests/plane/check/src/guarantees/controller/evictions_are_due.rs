@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use crate::Guarantee;
 use crate::findings::Findings;
-use crate::run::{Run, World, ms, node_facts, pod_facts, seconds};
+use crate::run::{ObjectIndex, Run, ms, node_facts, pod_facts, seconds};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-78",
@@ -29,7 +29,7 @@ struct NodeLog {
 fn check(run: &Run<'_>, found: &mut Findings) {
     for epoch in &run.epochs {
         let mut nodes = HashMap::<&str, NodeLog>::new();
-        World::replay(epoch, |_, version| {
+        ObjectIndex::replay(epoch, |_, version| {
             let key = &version.object.key;
             if let Some(node) = node_facts(version.object) {
                 let log = nodes.entry(&key.name).or_default();
@@ -58,7 +58,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                     format!("{key} was evicted from {}, which never had a NoExecute taint", pod.node),
                 );
             };
-            let (waited, tolerated) = (version.at.saturating_sub(since), pod.tolerates_unreachable.unwrap_or(0));
+            let waited = version.at.saturating_sub(since);
+            let tolerated = pod.tolerates_unreachable.unwrap_or(0);
             // Taints carry their time in whole seconds.
             let due = ms(u64::try_from(tolerated).unwrap_or(0).saturating_sub(1).saturating_mul(1_000));
             let is_long_lost = |log: &NodeLog| {

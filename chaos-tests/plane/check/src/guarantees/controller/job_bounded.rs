@@ -6,7 +6,7 @@ use fairlead_plane_history::{Facts, Object, PodPhase};
 
 use crate::Guarantee;
 use crate::findings::Findings;
-use crate::run::{Run, World, is_active, pod_facts};
+use crate::run::{ObjectIndex, Run, is_active, pod_facts};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-75",
@@ -45,13 +45,13 @@ impl<'a> Tally<'a> {
 fn check(run: &Run<'_>, found: &mut Findings) {
     for epoch in &run.epochs {
         let mut tallies = HashMap::<&str, Tally<'_>>::new();
-        World::replay(epoch, |world, version| {
+        ObjectIndex::replay(epoch, |objects, version| {
             let object = version.object;
             if let Facts::Job(job) = &object.facts {
                 let tally = tallies.entry(&object.uid).or_default();
                 tally.parallelism = tally.parallelism.max(job.parallelism);
                 // A Job that fails counts its active pods as failed.
-                let failed = tally.failed_or_deleted.len() + world.active_pods(object).len();
+                let failed = tally.failed_or_deleted.len() + objects.active_pods(object).len();
                 if version.is_checked
                     && (job.succeeded as usize > tally.succeeded.len() || job.failed as usize > failed)
                 {
@@ -63,7 +63,7 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 }
             }
             let Some((owner, tally)) =
-                world.controller_of(object).and_then(|it| Some((it, tallies.get_mut(it.object.uid.as_str())?)))
+                objects.controller_of(object).and_then(|it| Some((it, tallies.get_mut(it.object.uid.as_str())?)))
             else {
                 return;
             };
@@ -73,7 +73,7 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 return;
             }
             found.case();
-            let pods = world.active_pods(owner.object);
+            let pods = objects.active_pods(owner.object);
             let index = |object| pod_facts(object).and_then(|pod| pod.completion_index);
             let problem = match () {
                 () if pods.len() > tally.parallelism as usize => "more active pods than its parallelism",

@@ -4,7 +4,7 @@ use fairlead_plane_history::{Object, Role};
 
 use crate::Guarantee;
 use crate::findings::Findings;
-use crate::run::{Run, Waits, World};
+use crate::run::{ObjectIndex, Run, Waits};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-76",
@@ -26,11 +26,11 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     }
     for epoch in &run.epochs {
         let mut waits = Waits::new(run, epoch);
-        World::replay(epoch, |world, version| {
-            for subject in world.dependents(version.object).filter(|_| version.deleted).chain([version]) {
+        ObjectIndex::replay(epoch, |objects, version| {
+            for subject in objects.dependents(version.object).filter(|_| version.deleted).chain([version]) {
                 // An owner that never existed may be of a kind that the collector cannot look up.
-                let is_left =
-                    !subject.deleted && is_orphan(subject.object, |uid| world.latest(uid).is_some_and(|it| it.deleted));
+                let is_left = !subject.deleted
+                    && is_orphan(subject.object, |uid| objects.latest(uid).is_some_and(|it| it.deleted));
                 waits.set(subject, is_left.then_some("still exists without an owner"), version, found);
             }
         });

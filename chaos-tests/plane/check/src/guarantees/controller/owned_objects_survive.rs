@@ -7,7 +7,7 @@ use fairlead_plane_history::{Facts, Owner, Role};
 
 use crate::Guarantee;
 use crate::findings::Findings;
-use crate::run::{Run, Version, World};
+use crate::run::{ObjectIndex, Run, Version};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-76",
@@ -19,8 +19,9 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 fn check(run: &Run<'_>, found: &mut Findings) {
     let is_plain = |resource: &str| matches!(resource, "configmaps" | "secrets");
     for epoch in &run.epochs {
-        World::replay(epoch, |world, version| {
-            let (object, key) = (version.object, &version.object.key);
+        ObjectIndex::replay(epoch, |objects, version| {
+            let object = version.object;
+            let key = &version.object.key;
             let is_by_controller =
                 run.writer(version).and_then(|call| run.sender(call)).is_some_and(|it| it.role == Role::Controller);
             if !version.is_checked || !version.begins_deletion() || object.owners.is_empty() || !is_by_controller {
@@ -35,8 +36,9 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             }
             found.case();
             let live = |reference: &Owner| {
-                let owner = world.live(&reference.uid)?;
-                let (it, at) = (owner.object, &owner.object.key);
+                let owner = objects.live(&reference.uid)?;
+                let it = owner.object;
+                let at = &owner.object.key;
                 let is_named = (&at.name, &at.namespace) == (&reference.name, &key.namespace)
                     && (it.kind.is_empty() || reference.kind.is_empty() || it.kind == reference.kind);
                 // A reference that was added later may be newer than the collector's decision.

@@ -5,7 +5,7 @@ use fairlead_plane_history::Facts;
 use super::desired::believable;
 use crate::Guarantee;
 use crate::findings::Findings;
-use crate::run::{Run, World, is_active};
+use crate::run::{ObjectIndex, Run, is_active};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-72",
@@ -17,15 +17,15 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 
 fn check(run: &Run<'_>, found: &mut Findings) {
     for epoch in &run.epochs {
-        World::replay(epoch, |world, version| {
+        ObjectIndex::replay(epoch, |objects, version| {
             let is_new_pod =
                 version.is_checked && version.is_create() && is_active(version.object) && !run.is_by_user(version);
-            let Some(set) = world.controller_of(version.object).filter(|_| is_new_pod) else { return };
+            let Some(set) = objects.controller_of(version.object).filter(|_| is_new_pod) else { return };
             let wanted = believable(epoch, set)
                 .map_while(|it| if let Facts::ReplicaSet(it) = &it.facts { Some(it.replicas) } else { None });
             let Some(wanted) = wanted.max() else { return };
             found.case();
-            let pods = world.active_pods(set.object);
+            let pods = objects.active_pods(set.object);
             if pods.len() > wanted as usize {
                 let created = pods.iter().filter_map(|pod| epoch.back_from(pod).last()).map(|it| it.pos);
                 let summary = format!("{} got {} active pods, but asks for {wanted}", set.object.key, pods.len());

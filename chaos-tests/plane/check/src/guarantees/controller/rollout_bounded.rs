@@ -10,7 +10,7 @@ use fairlead_plane_history::{Deployment, Facts, Object, ReplicaSet};
 use super::desired::believable;
 use crate::Guarantee;
 use crate::findings::Findings;
-use crate::run::{Run, Version, World};
+use crate::run::{ObjectIndex, Run, Version};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-73",
@@ -31,19 +31,19 @@ fn most(spec: &Deployment) -> u64 {
 fn check(run: &Run<'_>, found: &mut Findings) {
     for epoch in &run.epochs {
         let mut peaks = HashMap::<&str, u32>::new();
-        World::replay(epoch, |world, version| {
+        ObjectIndex::replay(epoch, |objects, version| {
             let Some(set) = set_facts(version.object) else { return };
             let peak = peaks.entry(&version.object.uid).or_default();
             *peak = set.status.ready.max(*peak);
             let before = version.old.and_then(set_facts).map_or(0, |old| old.replicas);
             let is_scaled = version.is_checked && set.replicas != before && !run.is_by_user(version);
-            let Some(owner) = world.controller_of(version.object).filter(|_| is_scaled) else { return };
+            let Some(owner) = objects.controller_of(version.object).filter(|_| is_scaled) else { return };
             let specs = believable(epoch, owner)
                 .filter_map(|it| if let Facts::Deployment(it) = &it.facts { Some(it) } else { None });
             let specs: Vec<_> = specs.collect();
             let Some(allowed) = specs.iter().map(|spec| most(spec)).max() else { return };
             found.case();
-            let sets: Vec<_> = world
+            let sets: Vec<_> = objects
                 .dependents(owner.object)
                 .filter_map(|it| Some((it, set_facts(it.object)?.replicas)))
                 .filter(|it| it.1 > 0)

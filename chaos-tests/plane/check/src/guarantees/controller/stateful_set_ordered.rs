@@ -6,7 +6,7 @@ use fairlead_plane_history::Facts;
 
 use crate::Guarantee;
 use crate::findings::Findings;
-use crate::run::{Run, World, pod_facts};
+use crate::run::{ObjectIndex, Run, pod_facts};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-74",
@@ -18,7 +18,7 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 fn check(run: &Run<'_>, found: &mut Findings) {
     for epoch in &run.epochs {
         let mut were_ready = HashSet::new();
-        World::replay(epoch, |world, version| {
+        ObjectIndex::replay(epoch, |objects, version| {
             let (key, Some(pod)) = (&version.object.key, pod_facts(version.object)) else { return };
             let Some((name, Ok(ordinal))) = key.name.rsplit_once('-').map(|(name, it)| (name, it.parse::<u32>()))
             else {
@@ -27,14 +27,15 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             if pod.ready {
                 were_ready.insert((&key.namespace, name, ordinal));
             }
-            let Some(owner) = world.controller_of(version.object).filter(|_| version.is_checked && version.is_create())
+            let Some(owner) =
+                objects.controller_of(version.object).filter(|_| version.is_checked && version.is_create())
             else {
                 return;
             };
             if matches!(&owner.object.facts, Facts::StatefulSet(set) if !set.parallel && ordinal > set.first_ordinal) {
                 found.case();
                 if !were_ready.contains(&(&key.namespace, name, ordinal - 1)) {
-                    let causes = world.dependents(owner.object).map(|it| it.pos);
+                    let causes = objects.dependents(owner.object).map(|it| it.pos);
                     found.violation(
                         version.pos,
                         causes,

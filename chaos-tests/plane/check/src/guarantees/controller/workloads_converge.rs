@@ -9,7 +9,7 @@ use fairlead_plane_history::{Facts, Key, Object, PodPhase, ReplicaStatus, Role};
 use super::orphans_are_collected::is_orphan;
 use crate::Guarantee;
 use crate::findings::Findings;
-use crate::run::{Run, Waits, World, is_active, pod_facts};
+use crate::run::{ObjectIndex, Run, Waits, is_active, pod_facts};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-70",
@@ -25,10 +25,11 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     }
     for epoch in &run.epochs {
         let mut waits = Waits::new(run, epoch);
-        World::replay(epoch, |world, version| {
-            let owners = version.old.into_iter().chain([version.object]).filter_map(|it| world.controller_of(it));
+        ObjectIndex::replay(epoch, |object_index, version| {
+            let owners =
+                version.old.into_iter().chain([version.object]).filter_map(|it| object_index.controller_of(it));
             for subject in owners.chain([version]) {
-                let dependents: Vec<_> = world.dependents(subject.object).map(|it| it.object).collect();
+                let dependents: Vec<_> = object_index.dependents(subject.object).map(|it| it.object).collect();
                 let has_agent =
                     pod_facts(subject.object).is_none_or(|pod| run.processes.contains_key(pod.node.as_str()));
                 let problem = problem(subject.object, &dependents).filter(|_| !subject.deleted && has_agent);
@@ -60,7 +61,8 @@ fn problem(object: &Object, dependents: &[&Object]) -> Option<&'static str> {
     }
     let is_ready = |pod: &Object| is_active(pod) && pod_facts(pod).is_some_and(|pod| pod.ready);
     let pods = || dependents.iter().filter(|it| pod_facts(it).is_some_and(|pod| !pod.phase.is_terminal()));
-    let (active, ready) = (pods().filter(|it| is_active(it)).count(), pods().filter(|it| is_ready(it)).count());
+    let active = pods().filter(|it| is_active(it)).count();
+    let ready = pods().filter(|it| is_ready(it)).count();
     let is_waiting = pods().count() > ready;
     let compare = |status: ReplicaStatus, wanted: u32, may_wait: bool| match () {
         () if status.observed_generation < object.generation => Some("has a spec that its controller has not seen"),

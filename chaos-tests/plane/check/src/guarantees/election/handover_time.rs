@@ -32,22 +32,25 @@ struct Vacancy<'a> {
 }
 
 fn check(run: &Run<'_>, found: &mut Findings) {
-    let (candidates, mut longest) = (candidates(run), [(0, 0); 2]);
+    let candidates = candidates(run);
+    let mut longest = [(0, 0); 2];
     let candidates: Vec<_> = candidates.values().collect();
     for Vacancy { pos, leader, held, is_clean } in vacancies(run) {
-        let (epoch, at, key) = (run.epoch_at(pos), run.at(pos), &held.object.key);
+        let epoch = run.epoch_at(pos);
+        let at = run.at(pos);
+        let key = &held.object.key;
         let old = lease_facts(held.object);
         let taken = epoch
             .after(held)
             .find(|it| lease_facts(it.object).is_some_and(|new| !new.holder.is_empty() && Some(new) != old));
         let until = taken.map_or(epoch.end_at.min(run.final_at), |version| version.at);
-        let successors = candidates
-            .iter()
-            .filter(|it| it.election.lease == *key && it.name != leader && it.life.start < pos && pos < it.life.stop);
+        let successors = candidates.iter().filter(|it| {
+            it.election.lease == *key && it.name != leader && it.incarnation.start < pos && pos < it.incarnation.stop
+        });
         let bounds = successors.filter_map(|successor| {
             let bound = bound(successor, held, is_clean).saturating_add(ms(run.limits.slack_ms));
             let end = until.min(at.saturating_add(bound));
-            let stays_away = run.life(leader, pos).is_none_or(|it| {
+            let stays_away = run.incarnation(leader, pos).is_none_or(|it| {
                 is_clean || it.end <= pos || it.pauses.iter().any(|&(from, to)| from == pos && run.at(to) > end)
             });
             (stays_away && is_undisturbed(run, successor, leader, pos, end)).then_some(bound)
@@ -56,10 +59,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             continue;
         };
         if took > bound {
-            let (how, verb) = (
-                if is_clean { "clean stop" } else { "failure" },
-                if taken.is_some() { "got a" } else { "still had no" },
-            );
+            let how = if is_clean { "clean stop" } else { "failure" };
+            let verb = if taken.is_some() { "got a" } else { "still had no" };
             let summary = format!(
                 "{key} {verb} new holder {} after the {how} of {leader}; the bound is {}",
                 seconds(took),
@@ -84,7 +85,8 @@ fn bound(successor: &Candidate<'_>, held: &Version<'_>, is_clean: bool) -> u64 {
     let duration =
         lease_facts(held.object).filter(|_| !is_clean).and_then(|lease| u64::try_from(lease.duration_seconds).ok());
     // client-go waits up to 2.2 periods between attempts.
-    let retries = successor.election.retry_period_ms.saturating_mul(if successor.life.info.foreign { 5 } else { 2 });
+    let retries =
+        successor.election.retry_period_ms.saturating_mul(if successor.incarnation.info.foreign { 5 } else { 2 });
     ms(duration.unwrap_or(0).saturating_mul(1_000).saturating_add(retries))
 }
 
@@ -97,7 +99,7 @@ fn is_undisturbed(run: &Run<'_>, successor: &Candidate<'_>, leader: &str, pos: u
     let disturbs = |fault: &FaultSpan<'_>| {
         fault.overlaps(from, until) && fault.targets != [leader] && run.may_disturb(fault, last)
     };
-    successor.life.runs_throughout(pos, run.pos_at(until))
+    successor.incarnation.runs_throughout(pos, run.pos_at(until))
         && !run.faults.iter().any(disturbs)
         && !run.is_overloaded(from, until)
 }
@@ -114,29 +116,40 @@ fn vacancies<'a>(run: &'a Run<'a>) -> Vec<Vacancy<'a>> {
     });
     let failed = run.events().filter_map(|(pos, at, event)| {
         let Event::Process(process) = event else { return None };
-        let (life, epoch) = (run.life(&process.name, pos)?, run.epoch_at(pos));
-        let election = life.info.election.as_ref().filter(|_| process.step == ProcessStep::Pause || life.end == pos)?;
+        let incarnation = run.incarnation(&process.name, pos)?;
+        let epoch = run.epoch_at(pos);
+        let election = incarnation
+            .info
+            .election
+            .as_ref()
+            .filter(|_| process.step == ProcessStep::Pause || incarnation.end == pos)?;
         let held = epoch
             .version_at(key_ref(&election.lease), epoch.floor(pos))
             .filter(|it| !it.deleted && leader(it) == Some(&process.name))?;
         // A Fairlead leader that is asked to stop releases its Lease, unless a fault keeps it from doing so.
-        let since = run.at(life.stop).saturating_sub(ms(election.lease_duration_ms));
+        let since = run.at(incarnation.stop).saturating_sub(ms(election.lease_duration_ms));
         let mut faults = run.faults.iter().filter(|fault| fault.overlaps(since, at));
         let is_the_stop = |fault: &FaultSpan<'_>| {
-            fault.targets == [process.name.as_str()] && fault.at.abs_diff(run.at(life.stop)) < ms(STOP_DELAY_MS)
+            fault.targets == [process.name.as_str()] && fault.at.abs_diff(run.at(incarnation.stop)) < ms(STOP_DELAY_MS)
         };
         // Nor does it soon after giving up on a write.
         let has_abandoned = run.calls.iter().any(|call| {
-            (life.start..pos).contains(&call.pos)
+            (incarnation.start..pos).contains(&call.pos)
                 && call.at.saturating_add(ms(REQUEST_TIMEOUT_MS)) >= since
                 && call.request.client == process.name
                 && is_leader_write(run, call)
                 && call.delivered.is_none_or(|reply| matches!(reply.response.code, 0 | 502 | 504))
         });
-        let is_hindered =
-            has_abandoned || !faults.all(is_the_stop) || life.pauses.iter().any(|&(_, end)| run.at(end) >= since);
-        let has_stopped = matches!(process.step, ProcessStep::Exit { code: Some(_), .. }) && life.stop < pos;
-        Some(Vacancy { pos, leader: &process.name, held, is_clean: has_stopped && !life.info.foreign && !is_hindered })
+        let is_hindered = has_abandoned
+            || !faults.all(is_the_stop)
+            || incarnation.pauses.iter().any(|&(_, end)| run.at(end) >= since);
+        let has_stopped = matches!(process.step, ProcessStep::Exit { code: Some(_), .. }) && incarnation.stop < pos;
+        Some(Vacancy {
+            pos,
+            leader: &process.name,
+            held,
+            is_clean: has_stopped && !incarnation.info.foreign && !is_hindered,
+        })
     });
     released.chain(failed).collect()
 }

@@ -32,10 +32,11 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         for call in candidate.calls.iter().filter(|call| call.pos > first && is_leader_write(run, call)) {
             let count = renewals.partition_point(|(reply, _)| reply.pos < call.pos);
             // client-go starts its deadline one retry period after a renewal has returned.
-            let renewed_at = renewals[..count].last().map(|(reply, renewal)| match candidate.life.info.foreign {
-                true => reply.at.saturating_add(ms(election.retry_period_ms)),
-                false => renewal.at,
-            });
+            let renewed_at =
+                renewals[..count].last().map(|(reply, renewal)| match candidate.incarnation.info.foreign {
+                    true => reply.at.saturating_add(ms(election.retry_period_ms)),
+                    false => renewal.at,
+                });
             let late = renewed_at.map(|at| call.at.saturating_sub(at).saturating_sub(ms(election.renew_deadline_ms)));
             // A write counts only if its term then lapsed for long enough that another one could have been late.
             let lapse =

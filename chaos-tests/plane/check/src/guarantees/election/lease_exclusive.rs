@@ -31,7 +31,9 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             continue;
         }
         found.case();
-        let (client, key, before) = (&call.request.client, &version.object.key, epoch.prev(version).map(|it| it.pos));
+        let client = &call.request.client;
+        let key = &version.object.key;
+        let before = epoch.prev(version).map(|it| it.pos);
         if Some(new.transitions) != old.transitions.checked_add(1) {
             found.violation(
                 version.pos,

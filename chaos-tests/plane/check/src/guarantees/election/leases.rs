@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use fairlead_plane_history::{Election, ElectorStep, Event, Facts, Key, Lease, Object};
 
-use crate::run::{Call, Life, Run, Version};
+use crate::run::{Call, Incarnation, Run, Version};
 
 pub(crate) fn lease_facts(object: &Object) -> Option<&Lease> {
     match &object.facts {
@@ -57,7 +57,8 @@ pub(super) fn claim<'a>(run: &Run<'_>, call: &Call<'a>) -> Option<&'a Lease> {
 
 /// Whether a request is one that only a leader may send. Reviews and tokens change nothing in the store.
 pub(super) fn is_leader_write(run: &Run<'_>, call: &Call<'_>) -> bool {
-    let (request, resource) = (call.request, call.request.key.resource.as_str());
+    let request = call.request;
+    let resource = call.request.key.resource.as_str();
     let is_exempt =
         matches!(resource, "leases" | "events") || resource.ends_with("reviews") || request.subresource == "token";
     request.verb.is_write()
@@ -69,7 +70,7 @@ pub(super) fn is_leader_write(run: &Run<'_>, call: &Call<'_>) -> bool {
 /// An incarnation of a process that stands for election.
 pub(super) struct Candidate<'a> {
     pub(super) name: &'a str,
-    pub(super) life: &'a Life<'a>,
+    pub(super) incarnation: &'a Incarnation<'a>,
     pub(super) election: &'a Election,
     pub(super) calls: Vec<&'a Call<'a>>,
 }
@@ -79,11 +80,15 @@ pub(super) fn candidates<'a>(run: &'a Run<'a>) -> BTreeMap<usize, Candidate<'a>>
     let mut candidates = BTreeMap::new();
     for call in &run.calls {
         let name = call.request.client.as_str();
-        if let Some(life) = run.life(name, call.pos)
-            && let Some(election) = &life.info.election
+        if let Some(incarnation) = run.incarnation(name, call.pos)
+            && let Some(election) = &incarnation.info.election
         {
-            let candidate =
-                candidates.entry(life.start).or_insert(Candidate { name, life, election, calls: Vec::new() });
+            let candidate = candidates.entry(incarnation.start).or_insert(Candidate {
+                name,
+                incarnation,
+                election,
+                calls: Vec::new(),
+            });
             candidate.calls.push(call);
         }
     }
@@ -92,14 +97,15 @@ pub(super) fn candidates<'a>(run: &'a Run<'a>) -> BTreeMap<usize, Candidate<'a>>
 
 /// Whether candidates stand for a Lease.
 pub(crate) fn is_contested(run: &Run<'_>, key: &Key) -> bool {
-    let mut latest = run.processes.values().filter_map(|log| log.lives.last()?.info.election.as_ref());
+    let mut latest = run.processes.values().filter_map(|log| log.incarnations.last()?.info.election.as_ref());
     key.resource == "leases" && latest.any(|election| election.lease == *key)
 }
 
 /// How often a contested Lease got a new holder after its first.
 pub(crate) fn elections(run: &Run<'_>) -> u64 {
     let changes = run.changes().filter(|(_, version)| {
-        let (old, new) = (version.old.and_then(lease_facts), lease_facts(version.object));
+        let old = version.old.and_then(lease_facts);
+        let new = lease_facts(version.object);
         old.zip(new).is_some_and(|(old, new)| !new.holder.is_empty() && old.holder != new.holder)
     });
     changes.filter(|(_, version)| is_contested(run, &version.object.key)).count() as u64

@@ -17,18 +17,18 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     for (epoch, mark) in run.changes().filter(|(_, version)| is_marking(version)) {
         let (Some(lease), Some(next)) = (lease_facts(mark.object), epoch.next(mark)) else { continue };
         let Some(&leader) = identities.get(lease.holder.as_str()) else { continue };
-        let Some(life) = run.life(leader, mark.pos) else { continue };
+        let Some(incarnation) = run.incarnation(leader, mark.pos) else { continue };
         let duration = ms(lease.duration_seconds.unsigned_abs().saturating_mul(1_000));
         let since = mark.at.saturating_sub(duration);
         // An earlier process of that name may have held the Lease.
         let has_claimed = run.calls.iter().any(|call| {
-            (life.start..mark.pos).contains(&call.pos)
+            (incarnation.start..mark.pos).contains(&call.pos)
                 && call.request.client == leader
                 && call.request.body.as_deref().and_then(lease_facts) == Some(lease)
         });
         let disturbs = |fault: &FaultSpan<'_>| fault.overlaps(since, next.at) && fault.kind != "close-watch";
         if !has_claimed
-            || !life.runs_throughout(run.pos_at(since).max(life.start), next.pos)
+            || !incarnation.runs_throughout(run.pos_at(since).max(incarnation.start), next.pos)
             || run.faults.iter().any(disturbs)
             || run.is_overloaded(since, next.at)
         {

@@ -19,7 +19,7 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 };
 
 fn check(run: &Run<'_>, found: &mut Findings) {
-    for candidate in candidates(run).values().filter(|candidate| !candidate.life.info.foreign) {
+    for candidate in candidates(run).values().filter(|candidate| !candidate.incarnation.info.foreign) {
         // The epoch that it last asked for, the position of its first request for that, and when it had a list since.
         let mut term: Option<(i64, usize, usize)> = None;
         for &call in &candidate.calls {

@@ -17,7 +17,8 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 };
 
 fn check(run: &Run<'_>, found: &mut Findings) {
-    let (identities, mut rejected) = (identities(run), 0);
+    let identities = identities(run);
+    let mut rejected = 0;
     for call in run.calls.iter().filter(|call| call.request.fence.is_some() || is_leader_write(run, call)) {
         // Only Fairlead's apiserver promises fencing, so its lack is no fault of the user's cluster.
         if run.is_external() && run.has_foreign_server(call) {
@@ -45,7 +46,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             None => rejected += u64::from(is_deposed && reply.response.code == 409),
             Some(effect) => {
                 let term = epoch.back_from(version).take_while(|it| lease_facts(it.object) == Some(lease)).last();
-                let (client, holder) = (&request.client, lease.holder.as_str());
+                let client = &request.client;
+                let holder = lease.holder.as_str();
                 let holder = identities.get(holder).unwrap_or(&holder);
                 let summary = format!(
                     "the request of {client} to {} took effect after {holder} had taken {key}",

@@ -15,11 +15,13 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 fn check(run: &Run<'_>, found: &mut Findings) {
     for (epoch, version) in run.changes().filter(|(_, it)| is_contested(run, &it.object.key)) {
         let Some(lease) = lease_facts(version.object).filter(|it| !it.holder.is_empty()) else { continue };
-        let (key, next) = (&version.object.key, epoch.next(version));
+        let key = &version.object.key;
+        let next = epoch.next(version);
         let until = next.map_or(run.final_at, |it| it.at);
         let Some(fault) = run.flood_alone(version.at, until) else { continue };
         found.case();
-        let (age, pos) = (until.saturating_sub(version.at), next.unwrap_or(version).pos);
+        let age = until.saturating_sub(version.at);
+        let pos = next.unwrap_or(version).pos;
         let successor = next.and_then(|it| lease_facts(it.object)).unwrap_or(lease);
         if (&successor.holder, successor.transitions) != (&lease.holder, lease.transitions) {
             found.violation(pos, [fault.pos, version.pos], format!("{} lost {key} under overload", lease.holder));

@@ -22,17 +22,21 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 const SETTLED_MS: u64 = 1_000;
 
 fn check(run: &Run<'_>, found: &mut Findings) {
-    let (candidates, identities, mut longest) = (candidates(run), identities(run), [0; 2]);
+    let candidates = candidates(run);
+    let identities = identities(run);
+    let mut longest = [0; 2];
     let slack = if run.history.header.targets.contains_key("simulation") { 0 } else { run.limits.slack_ms };
     for leader in candidates.values() {
-        let (pos, key) = (leader.life.stop, &leader.election.lease);
+        let pos = leader.incarnation.stop;
+        let key = &leader.election.lease;
         let Some(Event::Process(process)) = run.history.records.get(pos).map(|record| &record.event) else { continue };
         let is_clean = process.step == ProcessStep::Terminate;
         // After a kill, the successor may be a restarted process.
         let (bound, restart) = if is_clean { (300, 0) } else { (2_000, 500) };
-        let (at, epoch) = (run.at(pos), run.epoch_at(pos));
-        let (due, settled) =
-            (at.saturating_add(ms(slack.saturating_add(bound))), run.pos_at(at.saturating_sub(ms(SETTLED_MS))));
+        let at = run.at(pos);
+        let epoch = run.epoch_at(pos);
+        let due = at.saturating_add(ms(slack.saturating_add(bound)));
+        let settled = run.pos_at(at.saturating_sub(ms(SETTLED_MS)));
         let held = |pos| {
             let version = epoch.version_at(key_ref(key), epoch.floor(pos)).filter(|it| !it.deleted)?;
             let lease = lease_facts(version.object).filter(|_| has_label(version.object, FENCED))?;
@@ -40,21 +44,26 @@ fn check(run: &Run<'_>, found: &mut Findings) {
         };
         let Some(old) = held(pos).filter(|old| held(settled) == Some(old)) else { continue };
         let since = at.saturating_sub(ms(leader.election.lease_duration_ms));
-        let (ready, end) = (if is_clean { pos } else { run.pos_at(at.saturating_add(ms(restart))) }, run.pos_at(due));
+        let ready = if is_clean { pos } else { run.pos_at(at.saturating_add(ms(restart))) };
+        let end = run.pos_at(due);
         let rivals = || {
-            candidates.values().filter(|it| it.election.lease == *key && it.life.start <= end && ready < it.life.stop)
+            candidates
+                .values()
+                .filter(|it| it.election.lease == *key && it.incarnation.start <= end && ready < it.incarnation.stop)
         };
         let is_ready = |it: &Candidate<'_>| {
-            it.life.runs_throughout(ready, end)
+            it.incarnation.runs_throughout(ready, end)
                 && it.calls.iter().any(|call| call.is_watch() && call.request.key.resource == "leases")
         };
-        let is_measured = leader.life.runs_throughout(run.pos_at(since).max(leader.life.start), pos - 1)
-            && leader.life.start <= settled
+        let is_measured = leader.incarnation.runs_throughout(run.pos_at(since).max(leader.incarnation.start), pos - 1)
+            && leader.incarnation.start <= settled
             && due < run.final_at
             && run.stable_epoch(settled, end).is_some()
             && !run.is_overloaded(since, due)
             && rivals().any(is_ready)
-            && rivals().all(|it| !it.life.info.foreign && it.life.runs_throughout(it.life.start.max(pos), end))
+            && rivals().all(|it| {
+                !it.incarnation.info.foreign && it.incarnation.runs_throughout(it.incarnation.start.max(pos), end)
+            })
             && !rivals().chain([leader]).any(|it| is_disturbed(run, it, since, due));
         if !is_measured {
             continue;
@@ -67,7 +76,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 *longest = works_at.saturating_sub(at).max(*longest);
             }
             None => {
-                let (how, bound) = (if is_clean { "stop" } else { "kill" }, seconds(due - at));
+                let how = if is_clean { "stop" } else { "kill" };
+                let bound = seconds(due - at);
                 found.violation(
                     end,
                     [pos],
@@ -86,7 +96,9 @@ fn is_disturbed(run: &Run<'_>, candidate: &Candidate<'_>, from: u64, to: u64) ->
     let ends_candidates = |fault: &FaultSpan<'_>| {
         let mut targets = run.processes.iter().filter(|(name, _)| fault.targets(name));
         matches!(fault.kind, "kill" | "terminate")
-            && targets.next().is_some_and(|(_, log)| log.lives.iter().all(|life| life.info.election.is_some()))
+            && targets
+                .next()
+                .is_some_and(|(_, log)| log.incarnations.iter().all(|incarnation| incarnation.info.election.is_some()))
     };
     let mut faults = run.faults.iter().filter(|fault| fault.overlaps(from, to) && !ends_candidates(fault));
     faults.any(|fault| {

@@ -15,8 +15,9 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 };
 
 fn check(run: &Run<'_>, found: &mut Findings) {
-    for candidate in candidates(run).values().filter(|candidate| !candidate.life.info.foreign) {
-        let (mut writes, mut release) = (Vec::<&Call<'_>>::new(), None);
+    for candidate in candidates(run).values().filter(|candidate| !candidate.incarnation.info.foreign) {
+        let mut writes = Vec::<&Call<'_>>::new();
+        let mut release = None;
         let mut term = None;
         for &call in &candidate.calls {
             let unfinished = match claim(run, call) {

@@ -5,11 +5,11 @@ use std::collections::HashSet;
 use fairlead_plane_history::Item;
 
 use crate::describe::item;
-use crate::run::{Cursor, Epoch, InformerLife, key_ref};
+use crate::run::{Cursor, Epoch, InformerIncarnation, key_ref};
 
 /// A snapshot, and the revision that it must have reached.
 pub(super) struct Expected<'a> {
-    pub(super) informer: &'a InformerLife<'a>,
+    pub(super) informer: &'a InformerIncarnation<'a>,
     pub(super) pos: usize,
     pub(super) items: &'a [Item],
     pub(super) epoch: &'a Epoch<'a>,

@@ -17,10 +17,14 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 };
 
 fn check(run: &Run<'_>, found: &mut Findings) {
-    let (bound, mut expected, mut last) = (ms(run.limits.catch_up_ms), Vec::new(), Vec::new());
+    let bound = ms(run.limits.catch_up_ms);
+    let mut expected = Vec::new();
+    let mut last = Vec::new();
     for informer in &run.informers {
         let stopped = informer.steps.iter().find(|(_, step)| **step == InformerStep::Stop).map(|&(pos, _)| pos);
-        let stopped = stopped.or(run.life(informer.client, informer.start).map(|life| life.stop)).unwrap_or(usize::MAX);
+        let stopped = stopped
+            .or(run.incarnation(informer.client, informer.start).map(|incarnation| incarnation.stop))
+            .unwrap_or(usize::MAX);
         let synced = informer.synced().map_or(stopped, |(pos, _)| pos);
         if run.calm.overdue(run.at(informer.start), run.at(synced), bound).is_some() {
             found.violation(informer.start, [], format!("an informer of {} did not sync in time", informer.client));
@@ -79,7 +83,9 @@ mod tests {
             detects(&GUARANTEE, |h, bad| {
                 h.start_informer();
                 h.informer(InformerStep::Synced(vec![]));
-                let (stale, a, deleted) = (h.put(map("a")), h.put(map("a")), h.put(map("b")));
+                let stale = h.put(map("a"));
+                let a = h.put(map("a"));
+                let deleted = h.put(map("b"));
                 h.remove(map("b"));
                 h.outage(9_000);
                 h.informer(InformerStep::Snapshot(vec![]));

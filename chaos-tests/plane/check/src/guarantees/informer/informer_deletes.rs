@@ -18,7 +18,8 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 
 fn check(run: &Run<'_>, found: &mut Findings) {
     for informer in &run.informers {
-        let (mut known, client) = (BTreeMap::new(), informer.client);
+        let mut known = BTreeMap::new();
+        let client = informer.client;
         let last = informer.snapshots().last().map(|(pos, _)| pos);
         for &(pos, step) in &informer.steps {
             match step {

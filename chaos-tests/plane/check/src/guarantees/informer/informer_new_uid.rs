@@ -53,7 +53,9 @@ mod tests {
     fn recreated_object_is_a_delete_and_an_add() {
         detects(&GUARANTEE, |h, bad| {
             h.start_informer();
-            let (old, _, new) = (h.put(map("a")), h.remove(map("a")), h.put(map("a").uid("new")));
+            let old = h.put(map("a"));
+            let _ = h.remove(map("a"));
+            let new = h.put(map("a").uid("new"));
             h.informer(InformerStep::Add(old.clone()));
             if !bad {
                 h.informer(InformerStep::Delete(old));

@@ -5,7 +5,7 @@ use fairlead_plane_history::InformerStep;
 use crate::Guarantee;
 use crate::describe::item;
 use crate::findings::Findings;
-use crate::run::{Epoch, InformerLife, Run, Seen};
+use crate::run::{Epoch, InformerIncarnation, ObservedObject, Run};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-63",
@@ -25,7 +25,7 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 InformerStep::Synced(items) | InformerStep::Snapshot(items) => items,
                 InformerStep::Start { .. } | InformerStep::Stop => continue,
             };
-            for seen in Seen::all(items, pos) {
+            for seen in ObservedObject::all(items, pos) {
                 found.case();
                 // The cache may still hold what a restore undid.
                 let epochs = run.epochs.iter().filter(|epoch| epoch.start <= pos);
@@ -46,8 +46,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
 fn flaw(
     run: &Run<'_>,
     epoch: &Epoch<'_>,
-    informer: &InformerLife<'_>,
-    seen: Seen<'_>,
+    informer: &InformerIncarnation<'_>,
+    seen: ObservedObject<'_>,
     is_deletion: bool,
 ) -> Option<(Option<usize>, &'static str)> {
     let resource = &informer.scope.resource;
@@ -74,7 +74,8 @@ mod tests {
     fn version_must_have_been_stored() {
         detects(&GUARANTEE, |h, bad| {
             h.start_informer();
-            let (a, b) = (h.put(map("a")), h.put(map("b")));
+            let a = h.put(map("a"));
+            let b = h.put(map("b"));
             h.informer(InformerStep::Add(if bad { Item { rv: b.rv, ..a } } else { a }));
         });
     }

@@ -8,7 +8,7 @@ use fairlead_plane_history::{InformerStep, Item};
 
 use crate::Guarantee;
 use crate::findings::Findings;
-use crate::run::{InformerLife, KeyRef, Run, ms};
+use crate::run::{InformerIncarnation, KeyRef, Run, ms};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-62",
@@ -32,9 +32,15 @@ fn check(run: &Run<'_>, found: &mut Findings) {
 }
 
 /// The snapshot at which a difference is overdue, the first one that has it, and its object.
-fn untold<'h>(run: &Run<'_>, informer: &InformerLife<'h>, found: &mut Findings) -> Option<(usize, usize, KeyRef<'h>)> {
-    let (mut told, mut differing) = (BTreeMap::<_, &Item>::new(), BTreeMap::new());
-    let (mut idle, mut first) = (Vec::new(), None);
+fn untold<'h>(
+    run: &Run<'_>,
+    informer: &InformerIncarnation<'h>,
+    found: &mut Findings,
+) -> Option<(usize, usize, KeyRef<'h>)> {
+    let mut told = BTreeMap::<_, &Item>::new();
+    let mut differing = BTreeMap::new();
+    let mut idle = Vec::new();
+    let mut first = None;
     for &(pos, step) in &informer.steps {
         match step {
             InformerStep::Add(got) | InformerStep::Update(got) | InformerStep::Delete(got) => {
@@ -81,7 +87,9 @@ mod tests {
         for (is_busy, snapshots) in [(false, 3), (true, 7)] {
             detects(&GUARANTEE, |h, bad| {
                 h.start_informer();
-                let (old, new, other) = (h.put(map("a")), h.put(map("a")), h.put(map("b")));
+                let old = h.put(map("a"));
+                let new = h.put(map("a"));
+                let other = h.put(map("b"));
                 h.informer(InformerStep::Add(other.clone()));
                 h.informer(InformerStep::Add(if bad { old } else { new.clone() }));
                 for _ in 0..snapshots {

@@ -7,7 +7,7 @@ use fairlead_plane_history::{InformerStep, Item};
 use crate::Guarantee;
 use crate::describe::item;
 use crate::findings::Findings;
-use crate::run::{InformerLife, Run};
+use crate::run::{InformerIncarnation, Run};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-61",
@@ -44,7 +44,7 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     }
 }
 
-fn check_cache(run: &Run<'_>, informer: &InformerLife<'_>, found: &mut Findings) {
+fn check_cache(run: &Run<'_>, informer: &InformerIncarnation<'_>, found: &mut Findings) {
     let (mut told, Some(selector)) = (BTreeMap::<_, (&Item, usize)>::new(), &informer.selector) else { return };
     for &(pos, step) in &informer.steps {
         match step {
@@ -80,7 +80,8 @@ mod tests {
     fn versions_go_back_only_with_a_restore() {
         detects(&GUARANTEE, |h, bad| {
             h.start_informer();
-            let (first, second) = (h.put(map("a")), h.put(map("a")));
+            let first = h.put(map("a"));
+            let second = h.put(map("a"));
             h.informer(InformerStep::Add(first.clone()));
             h.informer(InformerStep::Update(second.clone()));
             if !bad {

@@ -37,7 +37,8 @@ mod tests {
     #[test]
     fn first_state_is_not_older_than_the_start() {
         detects(&GUARANTEE, |h, bad| {
-            let (first, second) = (h.put(map("a")), h.put(map("a")));
+            let first = h.put(map("a"));
+            let second = h.put(map("a"));
             h.start_informer();
             h.put(map("a"));
             h.informer(InformerStep::Synced(vec![if bad { first } else { second }]));

@@ -26,7 +26,7 @@ fn ends_term(version: &Version<'_>) -> bool {
 }
 
 fn check(run: &Run<'_>, found: &mut Findings) {
-    let elections = run.processes.values().filter_map(|log| log.lives.last()?.info.election.as_ref());
+    let elections = run.processes.values().filter_map(|log| log.incarnations.last()?.info.election.as_ref());
     let elections: BTreeMap<_, _> = elections.map(|election| (&election.lease, election)).collect();
     for (fault, cell) in cells(run) {
         let period = fault.at..next_fault_at(run, fault);

@@ -46,7 +46,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 }
                 None => continue,
             };
-            let (server, client) = (&call.request.server, &call.request.client);
+            let server = &call.request.server;
+            let client = &call.request.client;
             let summary = format!("{} after {} began, {server} {action} {client}", seconds(after), fault.kind);
             found.violation(run.pos_at(fault.at + after), [fault.pos, call.pos], summary);
         }

@@ -30,7 +30,9 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             }
             found.case();
             if let Some((pos, code, _)) = call.error().filter(|&(pos, ..)| period.contains(&run.at(pos))) {
-                let (server, client, after) = (&call.request.server, &call.request.client, run.at(pos) - fault.at);
+                let server = &call.request.server;
+                let client = &call.request.client;
+                let after = run.at(pos) - fault.at;
                 let summary = format!("{} after {} began, {server} sent {client} {code}", seconds(after), fault.kind);
                 found.violation(pos, [call.pos, fault.pos], summary);
             }

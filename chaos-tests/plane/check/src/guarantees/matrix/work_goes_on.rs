@@ -40,7 +40,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             false => (fault.at, fault.end_at, "began"),
         };
         let all = all.get_or_insert_with(|| [of_components(run), of_informers(run), of_probes(run)]);
-        let (mut longest, mut late) = (0, None);
+        let mut longest = 0;
+        let mut late = None;
         for work in all.iter().flatten().filter(|work| run.at(work.pos) < until && work.done_at > fault.at) {
             let asked_at = run.at(work.pos);
             let due = from.saturating_add(ms(run.limits.detect_ms));
@@ -104,7 +105,8 @@ fn of_informers(run: &Run<'_>) -> Vec<Work> {
 
 /// Each write of a probe is followed by another.
 fn of_probes(run: &Run<'_>) -> Vec<Work> {
-    let (mut works, mut last) = (Vec::<Work>::new(), BTreeMap::new());
+    let mut works = Vec::<Work>::new();
+    let mut last = BTreeMap::new();
     for call in run.calls.iter().filter(|call| call.request.verb.is_write() && call.is_accepted()) {
         let Some(reply) = call.sent.filter(|_| run.sender(call).is_some_and(|it| it.role == Role::Probe)) else {
             continue;

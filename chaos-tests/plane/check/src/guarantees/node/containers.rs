@@ -23,7 +23,8 @@ impl Execution<'_> {
 
 /// All runs, in the order of their starts.
 pub(crate) fn executions<'a>(run: &Run<'a>) -> Vec<Execution<'a>> {
-    let (mut executions, mut by_name) = (Vec::<Execution<'a>>::new(), HashMap::<_, Vec<usize>>::new());
+    let mut executions = Vec::<Execution<'a>>::new();
+    let mut by_name = HashMap::<_, Vec<usize>>::new();
     for (pos, _, event) in run.events() {
         let Event::Container(container) = event else { continue };
         let same = by_name.entry((&container.node, &container.uid, &container.name, container.attempt)).or_default();

@@ -16,7 +16,8 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 };
 
 fn check(run: &Run<'_>, found: &mut Findings) {
-    let (executions, mut previous) = (executions(run), HashMap::new());
+    let executions = executions(run);
+    let mut previous = HashMap::new();
     for new in executions.iter().filter(|it| !it.is_sandbox()) {
         found.case();
         let it = new.container;

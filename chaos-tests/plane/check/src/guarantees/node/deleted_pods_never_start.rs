@@ -19,26 +19,30 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     let removals = removals(run);
     let mut first_requests = HashMap::new();
     for call in run.calls.iter().filter(|call| call.request.key.resource == "pods" && !call.request.verb.is_write()) {
-        first_requests.entry(run.life(&call.request.client, call.pos).map(|life| life.start)).or_insert(call.pos);
+        first_requests
+            .entry(run.incarnation(&call.request.client, call.pos).map(|incarnation| incarnation.start))
+            .or_insert(call.pos);
     }
     let executions = executions(run);
     let could_start_late = |removal: &&&Version<'_>| {
-        let agent = pod_facts(removal.object).and_then(|pod| run.life(&pod.node, usize::MAX));
-        agent.is_some_and(|life| removal.pos < life.start)
+        let agent = pod_facts(removal.object).and_then(|pod| run.incarnation(&pod.node, usize::MAX));
+        agent.is_some_and(|incarnation| removal.pos < incarnation.start)
             || run.calm.overdue(removal.at, u64::MAX, ms(run.limits.catch_up_ms)).is_some()
     };
     found.cases += removals.values().filter(|_| !executions.is_empty()).filter(could_start_late).count() as u64;
     for execution in executions {
-        let (it, start) = (execution.container, execution.start);
+        let it = execution.container;
+        let start = execution.start;
         let Some(removal) =
             removals.get(it.uid.as_str()).filter(|removal| run.stable_epoch(removal.pos, start).is_some())
         else {
             continue;
         };
         // A start that is recorded before the new agent has asked for pods is its predecessor's.
-        let agent = run.life(&it.node, start).filter(|life| removal.pos < life.start);
-        let restart = agent
-            .and_then(|life| Some([life.start, *first_requests.get(&Some(life.start)).filter(|&&pos| pos < start)?]));
+        let agent = run.incarnation(&it.node, start).filter(|incarnation| removal.pos < incarnation.start);
+        let restart = agent.and_then(|incarnation| {
+            Some([incarnation.start, *first_requests.get(&Some(incarnation.start)).filter(|&&pos| pos < start)?])
+        });
         if restart.is_some() || run.calm.overdue(removal.at, run.at(start), ms(run.limits.catch_up_ms)).is_some() {
             let when = if restart.is_some() { "before the agent started" } else { "long before" };
             found.violation(

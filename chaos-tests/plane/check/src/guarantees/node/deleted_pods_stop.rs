@@ -16,14 +16,15 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 };
 
 fn check(run: &Run<'_>, found: &mut Findings) {
-    let (removals, bound) = (removals(run), ms(run.limits.converge_ms));
+    let removals = removals(run);
+    let bound = ms(run.limits.converge_ms);
     for execution in executions(run) {
         let (it, Some(removal)) = (execution.container, removals.get(execution.container.uid.as_str())) else {
             continue;
         };
         found.case();
-        let (since, until) =
-            (removal.pos.max(execution.start), run.at(execution.stop).min(run.epoch_at(removal.pos).end_at));
+        let since = removal.pos.max(execution.start);
+        let until = run.at(execution.stop).min(run.epoch_at(removal.pos).end_at);
         if let Some(due) = run.calm.overdue(run.at(since), until, bound) {
             found.violation(
                 removal.pos,

@@ -16,13 +16,17 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 };
 
 fn check(run: &Run<'_>, found: &mut Findings) {
-    let (executions, mut previous) = (executions(run), HashMap::new());
+    let executions = executions(run);
+    let mut previous = HashMap::new();
     for new in executions.iter().filter(|it| it.is_sandbox()) {
         found.case();
         let it = new.container;
         let Some(old) = previous.insert((&it.node, &it.uid), new).filter(|old| !old.is_lost) else { continue };
         if run.stable_epoch(old.start, new.start).is_some() {
-            let restart = run.life(&it.node, new.start).map(|life| life.start).filter(|&start| start > old.start);
+            let restart = run
+                .incarnation(&it.node, new.start)
+                .map(|incarnation| incarnation.start)
+                .filter(|&start| start > old.start);
             let causes = restart.into_iter().chain([old.start, old.stop.min(new.start)]);
             found.violation(new.start, causes, format!("{} started a second sandbox for {}", it.node, it.pod));
         }

@@ -18,8 +18,10 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 };
 
 fn check(run: &Run<'_>, found: &mut Findings) {
-    let (removals, mut running) = (removals(run), HashMap::<_, Vec<&Execution<'_>>>::new());
-    let (mut forced, mut longest) = (0, 0);
+    let removals = removals(run);
+    let mut running = HashMap::<_, Vec<&Execution<'_>>>::new();
+    let mut forced = 0;
+    let mut longest = 0;
     let executions = executions(run);
     for new in executions.iter().filter(|it| !it.is_sandbox()) {
         found.case();
@@ -43,7 +45,9 @@ fn check(run: &Run<'_>, found: &mut Findings) {
                 (forced, longest) = (forced + 1, overlap.max(longest));
                 continue;
             }
-            let (pod, first, second) = (&new.container.pod, &old.container.node, &new.container.node);
+            let pod = &new.container.pod;
+            let first = &old.container.node;
+            let second = &new.container.node;
             let causes = removed.map(|(_, removal)| removal.pos).into_iter().chain([old.start]);
             found.violation(
                 new.start,
@@ -65,7 +69,8 @@ mod tests {
     use fairlead_plane_history::ContainerStep::{Start, Stop};
 
     fn replace(h: &mut Script, deleter: &str, stops_after_ms: u64) {
-        let (old, new) = (pod("db-0").on("n1"), pod("db-0").uid("new").on("n2"));
+        let old = pod("db-0").on("n1");
+        let new = pod("db-0").uid("new").on("n2");
         h.put(old.clone());
         h.container("n1", &old, "db", 0, Start);
         h.delete(deleter, old.clone());

@@ -23,7 +23,9 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     if let Some((pos, problem)) = super::well_formed::first_flaw(run) {
         found.doubt(format!("line {}: {problem}", pos + 2));
     }
-    let (mut writes, mut revision, setup) = (0, 0, run.phase(Phase::Faults).unwrap_or(usize::MAX));
+    let mut writes = 0;
+    let mut revision = 0;
+    let setup = run.phase(Phase::Faults).unwrap_or(usize::MAX);
     for (pos, _, event) in run.events() {
         match event {
             Event::Doubt(doubt) => found.doubt(doubt.clone()),
@@ -42,7 +44,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             found.doubt(format!("the fault {} at {} {problem}", fault.kind, seconds(fault.at)));
         }
     }
-    let (limits, faults) = (run.limits, run.faults.iter().filter(|fault| !fault.witnesses.is_empty()).count() as u64);
+    let limits = run.limits;
+    let faults = run.faults.iter().filter(|fault| !fault.witnesses.is_empty()).count() as u64;
     let counts = [
         ("writes", writes, limits.min_writes),
         ("witnessed faults", faults, limits.min_faults),

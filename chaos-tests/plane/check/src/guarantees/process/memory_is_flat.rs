@@ -20,15 +20,15 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 const SAMPLES_MIN: usize = 8;
 
 fn check(run: &Run<'_>, found: &mut Findings) {
-    let mut lives = BTreeMap::<_, Vec<(u64, usize)>>::new();
+    let mut incarnations = BTreeMap::<_, Vec<(u64, usize)>>::new();
     for (pos, _, event) in run.events() {
         if let Event::Memory(memory) = event
-            && let Some(life) = run.life(&memory.name, pos).filter(|it| it.info.role != Role::Store)
+            && let Some(incarnation) = run.incarnation(&memory.name, pos).filter(|it| it.info.role != Role::Store)
         {
-            lives.entry((&memory.name, life.start)).or_default().push((memory.bytes, pos));
+            incarnations.entry((&memory.name, incarnation.start)).or_default().push((memory.bytes, pos));
         }
     }
-    for ((name, _), samples) in lives.iter().filter(|(_, samples)| samples.len() >= SAMPLES_MIN) {
+    for ((name, _), samples) in incarnations.iter().filter(|(_, samples)| samples.len() >= SAMPLES_MIN) {
         if run.at(samples[samples.len() - 1].1).saturating_sub(run.at(samples[0].1)) < ms(run.limits.memory_window_ms) {
             continue;
         }
@@ -38,7 +38,8 @@ fn check(run: &Run<'_>, found: &mut Findings) {
             part.sort_unstable();
             part[part.len() / 2]
         };
-        let ((early, first), (late, last)) = (median(1), median(3));
+        let (early, first) = median(1);
+        let (late, last) = median(3);
         let summary = format!("{name} went from {} MiB to {} MiB", early >> 20, late >> 20);
         let allowed =
             (early / 100).saturating_mul(run.limits.memory_growth_percent).max(run.limits.memory_growth_bytes);

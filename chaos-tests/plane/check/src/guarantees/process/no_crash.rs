@@ -22,16 +22,16 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     }
     for (pos, _, event) in run.events() {
         let Event::Process(process) = event else { continue };
-        let (name, Some(life)) = (&process.name, run.life(&process.name, pos)) else { continue };
-        let must_stay = !life.info.foreign
-            && matches!(life.info.role, Role::Apiserver | Role::Controller | Role::Scheduler | Role::Node);
+        let (name, Some(incarnation)) = (&process.name, run.incarnation(&process.name, pos)) else { continue };
+        let must_stay = !incarnation.info.foreign
+            && matches!(incarnation.info.role, Role::Apiserver | Role::Controller | Role::Scheduler | Role::Node);
         match &process.step {
             ProcessStep::Start(_) => found.case(),
             ProcessStep::Exit { panic: Some(panic), .. } => {
                 found.violation(pos, [], format!("{name} panicked: {panic}"))
             }
-            ProcessStep::Exit { .. } if must_stay && life.stop == pos => {
-                found.violation(pos, [life.start], format!("{name} exited by itself"))
+            ProcessStep::Exit { .. } if must_stay && incarnation.stop == pos => {
+                found.violation(pos, [incarnation.start], format!("{name} exited by itself"))
             }
             _ => {}
         }

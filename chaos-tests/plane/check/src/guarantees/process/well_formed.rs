@@ -16,8 +16,12 @@ struct Exchange {
 
 /// The first such record, and what is wrong with it.
 pub(super) fn first_flaw(run: &Run<'_>) -> Option<(usize, &'static str)> {
-    let (mut exchanges, mut informers, mut faults) = (HashMap::new(), HashSet::new(), HashSet::new());
-    let (mut containers, mut phase, mut last_change) = (HashSet::new(), None::<Phase>, None);
+    let mut exchanges = HashMap::new();
+    let mut informers = HashSet::new();
+    let mut faults = HashSet::new();
+    let mut containers = HashSet::new();
+    let mut phase = None::<Phase>;
+    let mut last_change = None;
     run.events().find_map(|(pos, _, event)| {
         let (is_right, problem) = match event {
             _ if !run.contents.is_empty()

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use super::usage::Usage;
 use crate::Guarantee;
 use crate::findings::Findings;
-use crate::run::{Run, World, node_facts, pod_facts};
+use crate::run::{ObjectIndex, Run, node_facts, pod_facts};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-80",
@@ -18,9 +18,9 @@ pub(crate) static GUARANTEE: Guarantee = Guarantee {
 
 fn check(run: &Run<'_>, found: &mut Findings) {
     for epoch in &run.epochs {
-        let (mut capacities, mut bound) =
-            (HashMap::<&str, Usage>::new(), HashMap::<&str, HashMap<&str, (Usage, usize)>>::new());
-        World::replay(epoch, |_, version| {
+        let mut capacities = HashMap::<&str, Usage>::new();
+        let mut bound = HashMap::<&str, HashMap<&str, (Usage, usize)>>::new();
+        ObjectIndex::replay(epoch, |_, version| {
             let object = version.object;
             if let Some(node) = node_facts(object) {
                 let capacity = capacities.entry(&object.key.name).or_default();

@@ -9,7 +9,7 @@ use fairlead_plane_history::{Node, Role};
 use super::usage::Usage;
 use crate::Guarantee;
 use crate::findings::Findings;
-use crate::run::{Run, Version, World, is_active, ms, node_facts, pod_facts, seconds};
+use crate::run::{ObjectIndex, Run, Version, is_active, ms, node_facts, pod_facts, seconds};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-81",
@@ -49,9 +49,9 @@ fn check(run: &Run<'_>, found: &mut Findings) {
     }
     let bound = ms(run.limits.converge_ms);
     for epoch in &run.epochs {
-        let (mut nodes, mut waits) =
-            (BTreeMap::<&str, NodeLog<'_>>::new(), BTreeMap::<&str, (&Version<'_>, u64)>::new());
-        World::replay(epoch, |_, version| {
+        let mut nodes = BTreeMap::<&str, NodeLog<'_>>::new();
+        let mut waits = BTreeMap::<&str, (&Version<'_>, u64)>::new();
+        ObjectIndex::replay(epoch, |_, version| {
             let object = version.object;
             if let Some(node) = node_facts(object) {
                 let log = nodes.entry(&object.key.name).or_default();

@@ -2,7 +2,7 @@
 
 use crate::Guarantee;
 use crate::findings::Findings;
-use crate::run::{Run, Waits, World, is_active, pod_facts};
+use crate::run::{ObjectIndex, Run, Waits, is_active, pod_facts};
 
 pub(crate) static GUARANTEE: Guarantee = Guarantee {
     id: "I-82",
@@ -16,8 +16,9 @@ const PREEMPTED: &str = "PreemptionByScheduler";
 
 fn check(run: &Run<'_>, found: &mut Findings) {
     for epoch in &run.epochs {
-        let (mut waits, mut highest) = (Waits::new(run, epoch), i32::MIN);
-        World::replay(epoch, |_, version| {
+        let mut waits = Waits::new(run, epoch);
+        let mut highest = i32::MIN;
+        ObjectIndex::replay(epoch, |_, version| {
             let (object, Some(pod)) = (version.object, pod_facts(version.object)) else { return };
             // The scheduler may not know yet that a preemptor is gone.
             if pod.node.is_empty() {

@@ -28,28 +28,28 @@ pub(crate) fn is_active(object: &Object) -> bool {
 
 /// The objects at one revision.
 #[derive(Default)]
-pub(crate) struct World<'a> {
+pub(crate) struct ObjectIndex<'a> {
     /// The latest version of each UID, including deletions.
     latest: HashMap<&'a str, &'a Version<'a>>,
     dependents: HashMap<&'a str, BTreeMap<&'a str, &'a Version<'a>>>,
 }
 
-impl<'a> World<'a> {
+impl<'a> ObjectIndex<'a> {
     /// Calls `visit` after each change of an epoch, inherited ones included. Leases and Events are left out.
-    pub(crate) fn replay(epoch: &'a Epoch<'a>, mut visit: impl FnMut(&World<'a>, &'a Version<'a>)) {
-        let mut world = World::default();
+    pub(crate) fn replay(epoch: &'a Epoch<'a>, mut visit: impl FnMut(&ObjectIndex<'a>, &'a Version<'a>)) {
+        let mut objects = ObjectIndex::default();
         for version in
             epoch.versions.iter().filter(|it| !matches!(it.object.key.resource.as_str(), "leases" | "events"))
         {
             let uid = version.object.uid.as_str();
             for owner in version.old.iter().flat_map(|old| &old.owners) {
-                world.dependents.get_mut(owner.uid.as_str()).map(|all| all.remove(uid));
+                objects.dependents.get_mut(owner.uid.as_str()).map(|all| all.remove(uid));
             }
             for owner in version.object.owners.iter().filter(|_| !version.deleted) {
-                world.dependents.entry(&owner.uid).or_default().insert(uid, version);
+                objects.dependents.entry(&owner.uid).or_default().insert(uid, version);
             }
-            world.latest.insert(uid, version);
-            visit(&world, version);
+            objects.latest.insert(uid, version);
+            visit(&objects, version);
         }
     }
 
@@ -120,7 +120,8 @@ impl<'a> Waits<'a> {
     }
 
     fn report(&self, wait: &Wait<'_>, until: u64, found: &mut Findings) -> bool {
-        let (from, bound) = (wait.since.at.max(self.epoch.start_at), ms(self.run.limits.converge_ms));
+        let from = wait.since.at.max(self.epoch.start_at);
+        let bound = ms(self.run.limits.converge_ms);
         let Some(due) = self.run.calm.overdue(from, until, bound) else { return false };
         let summary = format!("{} {} after {} without a fault", wait.subject.object.key, wait.problem, seconds(bound));
         found.violation(wait.subject.pos, [wait.since.pos], format!("{summary} (at {})", seconds(due)));
