@@ -145,7 +145,7 @@ impl Recorder {
     }
 
     /// A number for a watch.
-    pub fn watch_number(&self) -> u64 {
+    pub(crate) fn watch_number(&self) -> u64 {
         self.watches.fetch_add(1, Ordering::Relaxed) + 1
     }
 

@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use fairlead_api::body::{self, Form};
 use fairlead_api::json::Unknown;
 use fairlead_api::object::Object;
-use fairlead_client::etcd::{self, Update, kv};
+use fairlead_etcd_client::{self as etcd, Update, kv};
 use fairlead_typed::Kind as _;
 use fairlead_typed::apps_v1::Deployment;
 use fairlead_typed::core_v1::ConfigMap;

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use fairlead_client::etcd::{self, kv, pb};
 use fairlead_client::rest::Client;
+use fairlead_etcd_client::{self as etcd, kv, pb};
 use fairlead_federation::membership;
 use fairlead_federation_api::Member;
 use rand::rngs::StdRng;

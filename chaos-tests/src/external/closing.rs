@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::run::{BOUND, Context};
 use super::{Probes, Subject as _};
-use crate::check::Calm;
+use crate::check::FaultFreeClock;
 use crate::traffic::etcd::Sweeper;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -60,7 +60,8 @@ impl Timer<'_> {
     /// Also true once the gaps since the start add up to the recovery timeout.
     fn has_passed(&self, since: Duration, limit: Duration) -> bool {
         let nanos = |time: Duration| time.as_nanos() as u64;
-        let calm = Calm::new(self.probes.outages().into_iter().map(|(from, to)| (nanos(from), nanos(to))).collect());
+        let calm =
+            FaultFreeClock::new(self.probes.outages().into_iter().map(|(from, to)| (nanos(from), nanos(to))).collect());
         let now = self.context.now();
         let calm_since = |since| Duration::from_nanos(calm.between(nanos(since), nanos(now)));
         calm_since(since) > limit + MARGIN

@@ -13,7 +13,6 @@ const TIME_MAX: Duration = Duration::from_secs(3_600);
 
 /// The valid faults of a file, in its order.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Faults(pub(crate) Vec<Fault>);
 
 #[derive(Clone, Debug, Deserialize)]
@@ -42,7 +41,6 @@ pub(crate) struct Fault {
 /// The member of a store that a fault is aimed at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Role {
     /// The current leader.
     Leader,

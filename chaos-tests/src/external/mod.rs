@@ -28,7 +28,7 @@ mod table;
 pub use faults::{Faults, Role};
 pub use inject::{inject_faults, recovery};
 pub use probes::Probes;
-pub use run::{run, run_with_table};
+pub use run::run;
 pub use schedule::Schedule;
 pub use settings::Settings;
 pub use subject::{Probe, Subject, Target};

@@ -41,7 +41,6 @@ struct State {
 }
 
 /// The running probes of one subject.
-#[non_exhaustive]
 pub struct Probes {
     subject: Arc<dyn Subject>,
     endpoints: Vec<(u64, String)>,

@@ -172,20 +172,12 @@ fn header(settings: &Settings, endpoints: &[Endpoint], external: &External) -> H
 }
 
 /// Loads and checks the store. After `interrupt` it still ends the active fault, cleans up and writes the reports.
+/// Also returns the table of successes and delays that ends the report.
 ///
 /// # Errors
 /// [`Error::Precondition`] for invalid settings, an unusable endpoint or a missing right; others if a file cannot be written.
 #[fairlead_task::compiled_once]
-pub async fn run(settings: &Settings, interrupt: &CancellationToken) -> Result<Ran, Error> {
-    Ok(run_with_table(settings, interrupt).await?.0)
-}
-
-/// Like [`run`], and also returns the table of successes and delays that ends the report.
-///
-/// # Errors
-/// [`Error::Precondition`] for invalid settings, an unusable endpoint or a missing right; others if a file cannot be written.
-#[fairlead_task::compiled_once]
-pub async fn run_with_table(settings: &Settings, interrupt: &CancellationToken) -> Result<(Ran, Table), Error> {
+pub async fn run(settings: &Settings, interrupt: &CancellationToken) -> Result<(Ran, Table), Error> {
     let unmet = |what| Error::Precondition { what };
     settings.validate().map_err(unmet)?;
     // Names the prefix and is the first lease ID. It does not come from the seed, so that two runs never share either.

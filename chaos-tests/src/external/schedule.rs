@@ -15,7 +15,6 @@ const RECOVERY_MAX: Duration = Duration::from_secs(3_600);
 
 /// How fast and how long a run is, its faults, and where its output goes.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Schedule {
     /// Requests a second at most, of load and probes together.
     pub rate: u32,

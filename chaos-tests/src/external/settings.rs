@@ -13,7 +13,6 @@ const CLUSTER_PREFIXES: [&str; 3] = ["/registry/", "/fairlead/", "/kubernetes.io
 
 /// What to run, and on which store.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Settings {
     /// Client URLs, each with a scheme.
     pub endpoints: Vec<String>,

@@ -11,7 +11,6 @@ use crate::record::Counted;
 
 /// What a probe does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Probe {
     /// It writes a key or an object.
     Write,
@@ -21,7 +20,6 @@ pub enum Probe {
 
 /// The member that a fault's commands are given.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Target {
     /// Its endpoint's number, if it has one.
     pub(super) members: Vec<u64>,

@@ -6,7 +6,6 @@ use crate::cluster::process;
 
 /// A fault that could not be applied, seen or undone.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The cluster refused.
     #[error(transparent)]

@@ -16,7 +16,6 @@ const REQUEST_BYTES_DEFAULT: u32 = 1_572_864;
 /// The flags in which one member differs from the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct MemberFlags {
     /// `--heartbeat-interval`.
     pub heartbeat_ms: u64,

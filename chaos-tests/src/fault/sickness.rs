@@ -2,12 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Incident;
+use super::Spec;
 
 /// The members that are sick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Victims {
     /// The leader.
     Leader,
@@ -24,7 +23,6 @@ pub enum Victims {
 /// What is wrong with a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Sickness {
     /// No sync returns. Apply stalls too, once the memtables are full.
     HungDisk,
@@ -63,10 +61,10 @@ impl Sickness {
     }
 }
 
-impl Incident {
-    /// Every [`Incident::Sick`].
+impl Spec {
+    /// Every [`Spec::Sick`].
     #[must_use]
-    pub fn matrix() -> Vec<Incident> {
-        Sickness::ALL.map(|sickness| Victims::ALL.map(|victims| Incident::Sick { victims, sickness })).concat()
+    pub fn matrix() -> Vec<Spec> {
+        Sickness::ALL.map(|sickness| Victims::ALL.map(|victims| Spec::Sick { victims, sickness })).concat()
     }
 }

@@ -5,15 +5,16 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Fault, Firewall, MemberFlags, Operation, archive, backup, bandwidth, clock, compaction, corrupt, delay, disk_full,
-    fail_fsync, figures, flags, half_open, kill, lag, late_link, no_space, one_way, partition, pause, power_cut, reset,
-    ring, round_trip, slow_fsync, stale_replies, terminate, transfer, upgrade,
+    DataFile, Fault, FileDamage, Firewall, MemberFlags, Sickness, Victims, archive, backup, bandwidth, clock,
+    compaction, corrupt, delay, disk_full, fail_fsync, figures, flags, half_open, incident, kill, lag, late_link,
+    no_space, one_way, partition, pause, power_cut, reset, ring, round_trip, slow_fsync, stale_replies, terminate,
+    transfer, upgrade,
 };
 use crate::history::Figures;
 
 /// Which fault, and how much.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[serde(remote = "Self", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Spec {
     /// kill -9, and a start when its time is over.
     Kill,
@@ -112,9 +113,109 @@ pub enum Spec {
         /// The older binary.
         from: PathBuf,
     },
-    /// An operator's work. Further faults go there, because this enum is exhaustive.
-    #[serde(untagged)]
-    Operation(Operation),
+
+    // Operations. Only a backup and a firewall act on the members that the schedule names; the others choose their own.
+    /// Backups are saved beside compactions, and each is restored into a cluster of one at the end.
+    Backup {
+        /// Data to write first, which makes a backup take longer. The simulation writes none.
+        ballast_mib: u32,
+        /// How many backups, each from the next member. The simulation saves one.
+        count: u32,
+    },
+    /// A voter is added and started.
+    AddVoter,
+    /// A learner is added and catches up.
+    AddLearner {
+        /// Whether it and the leader are then cut off from the other voters for a while.
+        isolate: bool,
+        /// Whether it is promoted in the end, or removed.
+        promote: bool,
+    },
+    /// A member gets another peer URL.
+    UpdatePeerUrl {
+        /// The leader, or else the oldest voter.
+        leader: bool,
+    },
+    /// A running member is removed, and then restarted on its data.
+    RemoveMember {
+        /// The leader, or else the oldest voter.
+        leader: bool,
+    },
+    /// A member is wiped and started again as before; then it is removed, and a learner is added and promoted.
+    ReplaceMember {
+        /// The leader, or else the oldest voter.
+        leader: bool,
+    },
+    /// Auth is enabled and disabled, and users, passwords and permissions change, for the fault's time.
+    Auth,
+    /// A backup is saved. When the fault's time is over, a cluster restored from it replaces the running one.
+    Restore {
+        /// Whether with `--bump-revision` and `--mark-compacted`.
+        bump: bool,
+    },
+    /// The members archive throughout the run. At its end, random points are restored into clusters of one. Not in simulation.
+    Archive {
+        /// How many revisions to restore.
+        revisions: u8,
+        /// How many times to restore.
+        times: u8,
+    },
+    /// The destination of [`Spec::Archive`] fails. Outages wait for each other. Not in simulation.
+    ArchiveOutage {
+        /// Log to write during the outage, before the fault's time begins. More than members keep causes a gap.
+        flood_mib: u32,
+    },
+    /// A fault of the kernel's firewall. The members then run in network namespaces. Not in simulation.
+    Firewall(Firewall),
+
+    // Incidents. Each begins when every voter serves. No other fault may overlap one that stops members.
+    /// A member is killed and started three times with a damaged file. Then the file is put back.
+    DamagedFile {
+        /// The file to damage.
+        file: DataFile,
+        /// What happens to the file.
+        damage: FileDamage,
+    },
+    /// A follower restarts on a copy of its data directory that lacks writes which it has acknowledged.
+    Rollback,
+    /// The same, while the only other member that has those writes is down for the fault's time.
+    HiddenRollback,
+    /// For the fault's time, the peer connections of one direction of dialling drop all packets. The others work both ways.
+    Dialling {
+        /// At the leader, or else at a follower.
+        leader: bool,
+        /// The connections to the member's peer port, or else those that the member dials.
+        inbound: bool,
+    },
+    /// Every sync of every member is delayed, until all have served and for at least the fault's time.
+    SlowSyncs {
+        /// The delay of one sync.
+        delay_ms: u64,
+        /// Whether all members restart, so that they have to elect a leader with slow syncs.
+        restart: bool,
+    },
+    /// A follower receives a snapshot over a link that is slow for at least the fault's time, and until the leader could purge its log.
+    SlowSnapshot,
+    /// All members are killed. One starts at once and the others after the fault's time, while a client opens a watch on the first.
+    StaggeredStart,
+    /// A follower restarts while it is cut off from its peers, and clients with all endpoints read for the fault's time.
+    IsolatedStart,
+    /// Members are sick until writes have filled their buffers, and then for more than a lease's TTL plus the fault's time.
+    Sick {
+        /// Which members.
+        victims: Victims,
+        /// What is wrong with them.
+        sickness: Sickness,
+    },
+    /// Every sync is delayed, and the members restart with SIGTERM, the leader last. One client renews leases one after the other.
+    RollingRenewals {
+        /// How many leases.
+        leases: u16,
+        /// The delay of one sync.
+        delay_ms: u64,
+    },
+    /// A learner falls behind, all voters are killed, and the learner is promoted. Then the voters return beside it.
+    Standby,
 }
 
 /// What happens to a file.
@@ -205,31 +306,64 @@ impl Spec {
             Spec::RoundTrip { .. } => "F-37",
             Spec::Upgrade { .. } => "F-75",
             Spec::Flags(_) => "F-76",
-            Spec::Operation(operation) => operation.id(),
+            Spec::Backup { .. } => "F-77",
+            Spec::AddVoter
+            | Spec::AddLearner { .. }
+            | Spec::UpdatePeerUrl { .. }
+            | Spec::RemoveMember { .. }
+            | Spec::ReplaceMember { .. } => "F-71",
+            Spec::Auth => "F-78",
+            Spec::Restore { .. } => "F-79",
+            Spec::Archive { .. } => archive::ARCHIVE,
+            Spec::ArchiveOutage { .. } => archive::OUTAGE,
+            Spec::Firewall(firewall) => firewall.id(),
+            Spec::DamagedFile { .. } => incident::DAMAGED_FILE,
+            Spec::Rollback | Spec::HiddenRollback => incident::ROLLBACK,
+            Spec::Dialling { .. } => incident::DIALLING,
+            Spec::SlowSyncs { .. } => incident::SLOW_SYNCS,
+            Spec::SlowSnapshot => incident::SLOW_SNAPSHOT,
+            Spec::StaggeredStart | Spec::IsolatedStart => incident::LONE_START,
+            Spec::Sick { .. } => incident::SICK,
+            Spec::RollingRenewals { .. } => incident::ROLLING_RENEWALS,
+            Spec::Standby => incident::STANDBY,
         }
     }
 
     /// How much, as it stands in the history.
     pub fn figures(&self) -> Figures {
-        match self {
-            Spec::Delay { ms, jitter_ms } => figures([("delay_ms", *ms), ("jitter_ms", *jitter_ms)]),
-            Spec::Bandwidth { bytes_per_second } => figures([("bytes_per_second", u64::from(*bytes_per_second))]),
-            Spec::SlowFsync { delay_ms } => figures([("delay_ms", *delay_ms)]),
-            Spec::ClockJump { seconds } => Figures::from([("seconds".to_owned(), *seconds)]),
-            Spec::Transfer { every_ms } | Spec::Compact { every_ms } => figures([("every_ms", *every_ms)]),
-            Spec::Lag { entries, .. } => figures([("entries", *entries)]),
-            Spec::NoSpace { bytes } => figures([("bytes", *bytes)]),
+        match *self {
+            Spec::Delay { ms, jitter_ms } => figures([("delay_ms", ms), ("jitter_ms", jitter_ms)]),
+            Spec::Bandwidth { bytes_per_second } => figures([("bytes_per_second", u64::from(bytes_per_second))]),
+            Spec::SlowFsync { delay_ms } => figures([("delay_ms", delay_ms)]),
+            Spec::ClockJump { seconds } => Figures::from([("seconds".to_owned(), seconds)]),
+            Spec::Transfer { every_ms } | Spec::Compact { every_ms } => figures([("every_ms", every_ms)]),
+            Spec::Lag { entries, .. } => figures([("entries", entries)]),
+            Spec::NoSpace { bytes } => figures([("bytes", bytes)]),
             Spec::Flags(flags) => flags.figures(),
-            Spec::LateLink { inbound } => figures([("inbound", u64::from(*inbound))]),
-            Spec::RoundTrip { ms, idle } => figures([("round_trip_ms", *ms), ("idle", u64::from(*idle))]),
-            Spec::Operation(operation) => operation.figures(),
+            Spec::LateLink { inbound } => figures([("inbound", u64::from(inbound))]),
+            Spec::RoundTrip { ms, idle } => figures([("round_trip_ms", ms), ("idle", u64::from(idle))]),
+            Spec::Backup { ballast_mib, .. } => figures([("ballast_mib", ballast_mib.into())]),
+            Spec::AddVoter => figures([("add_voter", 1)]),
+            Spec::AddLearner { isolate, promote } => {
+                figures([("add_learner", 1), ("isolate", isolate.into()), ("promote", promote.into())])
+            }
+            Spec::UpdatePeerUrl { leader } => figures([("update", 1), ("leader", leader.into())]),
+            Spec::RemoveMember { leader } => figures([("remove", 1), ("leader", leader.into())]),
+            Spec::ReplaceMember { leader } => figures([("replace", 1), ("leader", leader.into())]),
+            Spec::Archive { revisions, times } => figures([("revisions", revisions.into()), ("times", times.into())]),
+            Spec::ArchiveOutage { flood_mib } => figures([("flood_mib", flood_mib.into())]),
+            Spec::Firewall(firewall) => firewall.figures(),
+            Spec::Restore { bump } => figures([("bump", bump.into())]),
+            Spec::Dialling { leader, inbound } => figures([("leader", leader.into()), ("inbound", inbound.into())]),
+            Spec::SlowSyncs { delay_ms, restart } => figures([("delay_ms", delay_ms), ("restart", restart.into())]),
+            Spec::RollingRenewals { leases, delay_ms } => figures([("leases", leases.into()), ("delay_ms", delay_ms)]),
             _ => Figures::new(),
         }
     }
 
     /// Whether a member that it acts on may be down, or without its last writes, for its time: such faults must not meet a
     /// majority at once unless a scenario wants that.
-    pub fn takes_down(&self) -> bool {
+    pub(crate) fn takes_down(&self) -> bool {
         matches!(
             self,
             Spec::Kill
@@ -243,14 +377,56 @@ impl Spec {
                 | Spec::Flags(_)
                 | Spec::StaleReplies { .. }
                 | Spec::Upgrade { .. }
-                | Spec::Operation(Operation::ArchiveOutage { flood_mib: 1.. })
-                | Spec::Operation(Operation::Firewall(Firewall::RejectedForward | Firewall::PreferredCutOff))
-        ) || matches!(self, Spec::Operation(Operation::Incident(incident)) if incident.stops_members())
+                | Spec::ArchiveOutage { flood_mib: 1.. }
+                | Spec::Firewall(Firewall::RejectedForward | Firewall::PreferredCutOff)
+        ) || self.is_incident() && !matches!(self, Spec::Dialling { .. } | Spec::SlowSyncs { restart: false, .. })
     }
 
-    /// The operator's work, if it is that.
-    pub(crate) fn operation(&self) -> Option<Operation> {
-        if let Spec::Operation(operation) = self { Some(*operation) } else { None }
+    /// Whether it is an operator's work or an incident. The simulation shares these faults with real processes.
+    pub(crate) fn is_operation(&self) -> bool {
+        matches!(
+            self,
+            Spec::Backup { .. }
+                | Spec::AddVoter
+                | Spec::AddLearner { .. }
+                | Spec::UpdatePeerUrl { .. }
+                | Spec::RemoveMember { .. }
+                | Spec::ReplaceMember { .. }
+                | Spec::Auth
+                | Spec::Restore { .. }
+                | Spec::Archive { .. }
+                | Spec::ArchiveOutage { .. }
+                | Spec::Firewall(_)
+        ) || self.is_incident()
+    }
+
+    /// Whether it is a fault of disks, firewalls or restarts that a script carries out step by step.
+    pub fn is_incident(&self) -> bool {
+        matches!(
+            self,
+            Spec::DamagedFile { .. }
+                | Spec::Rollback
+                | Spec::HiddenRollback
+                | Spec::Dialling { .. }
+                | Spec::SlowSyncs { .. }
+                | Spec::SlowSnapshot
+                | Spec::StaggeredStart
+                | Spec::IsolatedStart
+                | Spec::Sick { .. }
+                | Spec::RollingRenewals { .. }
+                | Spec::Standby
+        )
+    }
+
+    /// Whether the incident needs a learner beside the voters.
+    pub(crate) fn needs_learner(&self) -> bool {
+        matches!(self, Spec::Sick { victims: Victims::Learner, .. } | Spec::Standby)
+    }
+
+    /// How many spare members it uses up.
+    pub(crate) fn spares(&self) -> usize {
+        let adds_member = matches!(self, Spec::AddVoter | Spec::AddLearner { .. } | Spec::ReplaceMember { .. });
+        usize::from(adds_member || self.needs_learner())
     }
 
     /// The fault itself, under its number in the run; `None` if a script of [`crate::operate`] carries it out.
@@ -281,14 +457,12 @@ impl Spec {
             Spec::LateLink { inbound } => Box::new(late_link::LateLink::new(number, *inbound)),
             Spec::StaleReplies { must_depose } => Box::new(stale_replies::StaleReplies::new(number, *must_depose)),
             Spec::RoundTrip { ms, idle } => Box::new(round_trip::RoundTrip::new(number, *ms, *idle)),
-            Spec::Operation(Operation::Backup { ballast_mib, count }) => {
-                Box::new(backup::Backup::new(number, *ballast_mib, *count))
-            }
-            Spec::Operation(Operation::Archive { .. }) => Box::new(archive::Archive),
-            Spec::Operation(Operation::ArchiveOutage { flood_mib }) => Box::new(archive::Outage::new(*flood_mib)),
-            Spec::Operation(Operation::Firewall(firewall)) => firewall.build(number),
-            Spec::Operation(_) => return None,
+            Spec::Backup { ballast_mib, count } => Box::new(backup::Backup::new(number, *ballast_mib, *count)),
+            Spec::Archive { .. } => Box::new(archive::Archive),
+            Spec::ArchiveOutage { flood_mib } => Box::new(archive::Outage::new(*flood_mib)),
+            Spec::Firewall(firewall) => firewall.build(number),
             Spec::Upgrade { .. } => Box::new(upgrade::Upgrade::default()),
+            _ => return None,
         })
     }
 }
@@ -326,18 +500,15 @@ mod tests {
             Spec::LateLink { inbound: true },
             Spec::StaleReplies { must_depose: true },
             Spec::RoundTrip { ms: 1, idle: true },
-            Spec::Operation(Operation::Backup { ballast_mib: 1, count: 1 }),
-            Spec::Operation(Operation::AddVoter),
-            Spec::Operation(Operation::Archive { revisions: 1, times: 1 }),
-            Spec::Operation(Operation::ArchiveOutage { flood_mib: 1 }),
-            Spec::Operation(Operation::Firewall(Firewall::Link {
-                action: crate::fault::FirewallAction::Reject,
-                inbound: true,
-            })),
-            Spec::Operation(Operation::Firewall(Firewall::RejectedForward)),
-            Spec::Operation(Operation::Firewall(Firewall::PreferredCutOff)),
-            Spec::Operation(Operation::Auth),
-            Spec::Operation(Operation::Restore { bump: true }),
+            Spec::Backup { ballast_mib: 1, count: 1 },
+            Spec::AddVoter,
+            Spec::Archive { revisions: 1, times: 1 },
+            Spec::ArchiveOutage { flood_mib: 1 },
+            Spec::Firewall(Firewall::Link { action: crate::fault::FirewallAction::Reject, inbound: true }),
+            Spec::Firewall(Firewall::RejectedForward),
+            Spec::Firewall(Firewall::PreferredCutOff),
+            Spec::Auth,
+            Spec::Restore { bump: true },
             Spec::Upgrade { from: PathBuf::new() },
         ];
         for spec in specs {

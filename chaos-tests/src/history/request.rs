@@ -285,7 +285,7 @@ impl Request {
 
     /// Whether it could delete the key, whichever branch is taken.
     #[must_use]
-    pub fn may_delete(&self, key: &str) -> bool {
+    pub(crate) fn may_delete(&self, key: &str) -> bool {
         match self {
             Request::Delete(delete) => covers(&delete.key, delete.end.as_deref(), key),
             Request::Txn(txn) => txn.success.iter().chain(&txn.failure).any(|op| op.may_delete(key)),

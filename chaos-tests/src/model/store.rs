@@ -88,13 +88,13 @@ impl Store {
 
     /// The keys that were changed at a revision, in order; empty where the replay knows of no change.
     #[must_use]
-    pub fn changed_at(&self, revision: i64) -> &[String] {
+    pub(crate) fn changed_at(&self, revision: i64) -> &[String] {
         let place = self.changes.binary_search_by_key(&revision, |(at, _)| *at);
         place.map_or(&[], |place| self.changes[place].1.as_slice())
     }
 
     /// The revisions from `from` on at which something changed, with the keys.
-    pub fn changes_from(&self, from: i64) -> impl Iterator<Item = (i64, &[String])> {
+    pub(crate) fn changes_from(&self, from: i64) -> impl Iterator<Item = (i64, &[String])> {
         let first = self.changes.partition_point(|(revision, _)| *revision < from);
         self.changes[first..].iter().map(|(revision, keys)| (*revision, keys.as_slice()))
     }
@@ -113,7 +113,12 @@ impl Store {
     }
 
     /// Every key of a range that there is at a revision.
-    pub fn keys_in<'s>(&'s self, first: &str, end: Option<&str>, revision: i64) -> impl Iterator<Item = &'s KeyValue> {
+    pub(crate) fn keys_in<'s>(
+        &'s self,
+        first: &str,
+        end: Option<&str>,
+        revision: i64,
+    ) -> impl Iterator<Item = &'s KeyValue> {
         let end = match end {
             None => Bound::Included(first.to_owned()),
             Some("\0") => Bound::Unbounded,
@@ -201,7 +206,7 @@ impl Store {
     }
 
     /// Gives up to the next request the revision `next`: what lies between is not known to this replay.
-    pub fn skip_to(&mut self, next: i64) {
+    pub(crate) fn skip_to(&mut self, next: i64) {
         self.revision = self.revision.max(next - 1);
     }
 
@@ -231,7 +236,7 @@ impl Store {
     ///
     /// # Errors
     /// As there.
-    pub fn apply_branch(&mut self, request: &Request, succeeded: Option<bool>) -> Result<Applied, Code> {
+    pub(crate) fn apply_branch(&mut self, request: &Request, succeeded: Option<bool>) -> Result<Applied, Code> {
         self.check(request, succeeded)?;
         let next = self.revision + 1;
         let answer = match request {

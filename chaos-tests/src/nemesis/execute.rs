@@ -86,7 +86,7 @@ async fn one(
         false => None,
     };
     // These look for bugs that the older binary of an upgrade is known to have.
-    if matches!(planned.fault, Spec::Operation(_) | Spec::RoundTrip { .. })
+    if (planned.fault.is_operation() || matches!(planned.fault, Spec::RoundTrip { .. }))
         && !ground.outdated().is_empty()
         && !planned.fault.takes_down()
     {
@@ -139,10 +139,9 @@ async fn one(
 /// Runs an operator's script. One that is not completed may leave the cluster in the middle of a change.
 async fn operate(ground: &Ground, planned: &Planned) -> End {
     let (number, time) = (planned.number, Duration::from_millis(planned.for_ms));
-    let operation = planned.fault.operation().expect("only an operation has no fault to build");
-    match ground.operator.perform(ground, number, operation, time).await {
+    match ground.operator.perform(ground, number, &planned.fault, time).await {
         Ok(()) => End::Witnessed(Figures::new()),
-        Err(why) => End::Stuck(format!("fault {number} ({}): {why}", operation.id())),
+        Err(why) => End::Stuck(format!("fault {number} ({}): {why}", planned.fault.id())),
     }
 }
 

@@ -5,7 +5,7 @@
 //! schedule never takes a quorum's data.
 
 use super::{Planned, Role};
-use crate::fault::{Operation, Spec};
+use crate::fault::Spec;
 use crate::model::random::Random;
 
 /// The parts of a timeout that a fault lasts, in percent.
@@ -78,7 +78,7 @@ pub fn expand(seed: u64, menu: &Menu) -> Vec<Planned> {
 fn own_time_ms(fault: &Spec) -> u64 {
     match fault {
         Spec::Flags(_) | Spec::Upgrade { .. } => 1_000,
-        Spec::Operation(Operation::Backup { .. }) => 1_500,
+        Spec::Backup { .. } => 1_500,
         Spec::StaleReplies { .. } => 3_500,
         _ => 0,
     }

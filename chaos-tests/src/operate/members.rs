@@ -16,7 +16,7 @@ use tonic::Status;
 
 use super::call::{AUDIT_WITHIN, RETRY_AFTER, barrier, connect, note, record, until_serving, within};
 use super::{Machines, Operator};
-use crate::fault::{Operation, figures};
+use crate::fault::{Spec, figures};
 use crate::history::admin::{self, FIRST_URL, LEARNER, PEER_URL, ROLE, SECOND_URL, VOTER, register};
 use crate::history::{Answer, Figures, Put, Range, Request};
 use crate::traffic::etcd::{Seat, Session, Stage};
@@ -118,15 +118,15 @@ pub(super) async fn change(
     machines: &dyn Machines,
     state: &mut State,
     fault: u64,
-    operation: Operation,
+    operation: &Spec,
 ) -> anyhow::Result<Figures> {
     let mut script = Script::new(operator, machines, state, fault);
-    let member = match operation {
-        Operation::AddVoter => {
+    let member = match *operation {
+        Spec::AddVoter => {
             let member = script.add(false, None).await?;
             script.admit(member).await?
         }
-        Operation::AddLearner { isolate, promote } => {
+        Spec::AddLearner { isolate, promote } => {
             let member = script.add(true, None).await?;
             keep_running(machines, member, script.until_caught_up(member)).await?;
             if isolate {
@@ -134,17 +134,15 @@ pub(super) async fn change(
             }
             if promote { script.promote(member).await? } else { script.remove(member).await? }
         }
-        Operation::UpdatePeerUrl { leader } => script.update(script.choose(leader).await?).await?,
-        Operation::RemoveMember { leader } => {
+        Spec::UpdatePeerUrl { leader } => script.update(script.choose(leader).await?).await?,
+        Spec::RemoveMember { leader } => {
             ensure!(operator.voters().len() > 1, "the last voter cannot be removed");
             script.remove(script.choose(leader).await?).await?
         }
-        Operation::ReplaceMember { leader } => script.replace(script.choose(leader).await?).await?,
-        Operation::Backup { .. } | Operation::Auth | Operation::Restore { .. } | Operation::Incident(_) => {
-            bail!("it is no membership change")
-        }
-        Operation::Archive { .. } | Operation::ArchiveOutage { .. } => bail!("an archive needs real processes"),
-        Operation::Firewall(_) => bail!("a firewall needs real processes"),
+        Spec::ReplaceMember { leader } => script.replace(script.choose(leader).await?).await?,
+        Spec::Archive { .. } | Spec::ArchiveOutage { .. } => bail!("an archive needs real processes"),
+        Spec::Firewall(_) => bail!("a firewall needs real processes"),
+        _ => bail!("it is no membership change"),
     };
     Ok(figures([
         ("member", member as u64 + 1),

@@ -28,7 +28,7 @@ pub(crate) use restore::Restore;
 pub(crate) use restore::{Epoch, epochs};
 
 use self::hosts::Hosts;
-use crate::fault::{Incident, Operation};
+use crate::fault::Spec;
 use crate::history::{FaultStep, Figures};
 use crate::record::Recorder;
 use crate::traffic::etcd::backup::Saved;
@@ -104,16 +104,16 @@ impl Operator {
         &self,
         machines: &impl Hosts,
         number: u64,
-        operation: Operation,
+        operation: &Spec,
         time: Duration,
     ) -> Result<(), String> {
         let done = match operation {
-            Operation::Auth => {
+            Spec::Auth => {
                 let mut state = self.auth.lock().await;
                 self.script(number, time, auth::change_for(self, &mut state, number, time)).await
             }
-            Operation::Restore { .. } => self.script(number, time, restore::save_backup(self, number)).await,
-            Operation::Incident(incident) => self.incident(machines, number, incident, time).await,
+            Spec::Restore { .. } => self.script(number, time, restore::save_backup(self, number)).await,
+            _ if operation.is_incident() => self.incident(machines, number, operation, time).await,
             _ => {
                 let mut state = self.membership.lock().await;
                 self.script(number, time, members::change(self, machines, &mut state, number, operation)).await
@@ -133,7 +133,7 @@ impl Operator {
         &self,
         hosts: &dyn Hosts,
         number: u64,
-        incident: Incident,
+        incident: &Spec,
         time: Duration,
     ) -> anyhow::Result<Figures> {
         let mut failed = self.incident_failed.lock().await;

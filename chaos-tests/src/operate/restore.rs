@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Operator;
 use super::call::{RETRY_AFTER, barrier, connect, failed, succeeded, until_serving};
-use crate::fault::{Operation, figures};
+use crate::fault::{Spec, figures};
 use crate::history::admin::{self, ADMIN_FROM};
 use crate::history::{Answer, Compact, Figures, Range, Request};
 use crate::record::Recorder;
@@ -38,12 +38,12 @@ pub(crate) struct Epoch<T> {
 pub(crate) fn epochs<T: Clone>(
     schedule: &[T],
     length_ms: u64,
-    describe: impl Fn(&T) -> (u64, u64, Option<Operation>),
+    describe: impl Fn(&T) -> (u64, u64, Option<Spec>),
 ) -> Vec<Epoch<T>> {
     let (mut epochs, mut rest, mut from) = (Vec::new(), schedule.to_vec(), 0);
     loop {
         let restores = rest.iter().filter_map(|fault| match describe(fault) {
-            (at_ms, for_ms, Some(Operation::Restore { bump })) => Some((at_ms + for_ms.max(1), bump)),
+            (at_ms, for_ms, Some(Spec::Restore { bump })) => Some((at_ms + for_ms.max(1), bump)),
             _ => None,
         });
         let Some((to, bump)) = restores.min() else {
@@ -153,11 +153,11 @@ mod tests {
 
     #[test]
     fn a_schedule_is_divided_where_each_restore_ends() {
-        let restore = |bump| Some(Operation::Restore { bump });
+        let restore = |bump| Some(Spec::Restore { bump });
         let schedule = [(0, 9, None), (10, 5, restore(true)), (14, 9, None), (15, 1, None), (20, 0, restore(false))];
-        let divided = epochs(&schedule, 30, |fault| *fault);
+        let divided = epochs(&schedule, 30, Clone::clone);
         let shape: Vec<_> = divided.iter().map(|it| (it.span.clone(), it.faults.len(), it.restore)).collect();
         assert_eq!(shape, [(0..15, 3, Some(true)), (15..21, 2, Some(false)), (21..30, 0, None)]);
-        assert_eq!(epochs(&schedule[..1], 30, |fault| *fault).len(), 1);
+        assert_eq!(epochs(&schedule[..1], 30, Clone::clone).len(), 1);
     }
 }

@@ -7,7 +7,8 @@ use std::io;
 use std::path::Path;
 
 use fairlead_proto::served::etcdserverpb as pb;
-use fairlead_store::state::apply::{Command, LogReader, Logged, VERSION};
+use fairlead_store::state::apply::{LogReader, Logged};
+use fairlead_store::state::command::{Command, VERSION};
 use fairlead_store::storage::log::{self, Disk, RealDisk};
 use pb::compare::{CompareResult, TargetUnion};
 use pb::request_op::Request as Union;

@@ -9,7 +9,6 @@ use crate::history::{ReadError, WriteError};
 
 /// A run that could not be done, or whose history is worth nothing.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// Something that the run needs is not there.
     #[error("{what}")]

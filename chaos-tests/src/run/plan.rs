@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::fault::{Incident, Operation, Sickness};
+use crate::fault::{Sickness, Spec};
 use crate::history::Limits;
 use crate::nemesis::Planned;
 use crate::traffic::etcd::Crowd;
@@ -49,34 +49,34 @@ impl Plan {
         self.schedule.iter().any(ends) || self.sicknesses().contains(&Sickness::FailingDisk)
     }
 
-    /// The sickness of each [`Incident::Sick`].
+    /// The sickness of each [`Spec::Sick`].
     pub(crate) fn sicknesses(&self) -> Vec<Sickness> {
-        let sickness = |operation| match operation {
-            Operation::Incident(Incident::Sick { sickness, .. }) => Some(sickness),
+        let sickness = |fault: &Spec| match *fault {
+            Spec::Sick { sickness, .. } => Some(sickness),
             _ => None,
         };
-        self.operations().filter_map(sickness).collect()
+        self.faults().filter_map(sickness).collect()
     }
 
     /// The older binary that the members start on, if the plan has an upgrade.
     pub(crate) fn upgrade_from(&self) -> Option<&std::path::Path> {
         self.schedule.iter().find_map(|planned| match &planned.fault {
-            crate::fault::Spec::Upgrade { from } => Some(from.as_path()),
+            Spec::Upgrade { from } => Some(from.as_path()),
             _ => None,
         })
     }
 
     /// How many revisions and times are restored, if the members archive.
     pub(crate) fn archive_points(&self) -> Option<(usize, usize)> {
-        self.operations().find_map(|operation| match operation {
-            Operation::Archive { revisions, times } => Some((revisions.into(), times.into())),
+        self.faults().find_map(|fault| match *fault {
+            Spec::Archive { revisions, times } => Some((revisions.into(), times.into())),
             _ => None,
         })
     }
 
-    /// The operator's work in it.
-    pub(crate) fn operations(&self) -> impl Iterator<Item = Operation> {
-        self.schedule.iter().filter_map(|planned| planned.fault.operation())
+    /// The faults of its schedule.
+    pub(crate) fn faults(&self) -> impl Iterator<Item = &Spec> {
+        self.schedule.iter().map(|planned| &planned.fault)
     }
 
     /// Whether writes may be refused when they are applied, for want of space.

@@ -14,7 +14,7 @@ use super::target::Candidate;
 use super::{Error, Plan, Ran, archive, finals, left, liveness, logs, restore, watcher};
 use crate::cluster::process::{Cluster, Config, Network, State, Target};
 use crate::fault::ledger::{Ledger, Process, Undo, undo_abandoned};
-use crate::fault::{self, Firewall, Ground, Incident, Operation, Sickness};
+use crate::fault::{self, Firewall, Ground, Sickness, Spec};
 use crate::history::archive::Listing;
 use crate::history::external::External;
 use crate::history::{Entry, Event, Header, MemberStep, Phase, SCHEMA};
@@ -156,7 +156,7 @@ pub(super) fn recorder_with(
 /// The program that the members start on; an error if the plan needs something that is missing.
 fn first_program(plan: &Plan, candidate: &Candidate) -> Result<Target, Error> {
     let missing = |what: String| Err(Error::Precondition { what: format!("{}: {what}", plan.scenario) });
-    if !candidate.is_ours() && plan.operations().any(|operation| matches!(operation, Operation::Backup { .. })) {
+    if !candidate.is_ours() && plan.faults().any(|fault| matches!(fault, Spec::Backup { .. })) {
         return missing("only backups of fairlead can be compared with the history".to_owned());
     }
     if !candidate.is_ours() && plan.sicknesses().contains(&Sickness::StalledApply) {
@@ -166,16 +166,16 @@ fn first_program(plan: &Plan, candidate: &Candidate) -> Result<Target, Error> {
         return missing(format!("{} has no --archive-to", candidate.name));
     }
     let tool = restore::restore_tool(&candidate.program);
-    for operation in plan.operations() {
-        match (operation, &tool) {
-            (Operation::Restore { .. }, None) => return missing("etcdutl or etcdctl has to be beside etcd".to_owned()),
-            (Operation::Restore { bump: true }, Some(tool)) if tool.ends_with("etcdctl") => {
+    for fault in plan.faults() {
+        match (fault, &tool) {
+            (Spec::Restore { .. }, None) => return missing("etcdutl or etcdctl has to be beside etcd".to_owned()),
+            (Spec::Restore { bump: true }, Some(tool)) if tool.ends_with("etcdctl") => {
                 return missing("--bump-revision needs etcdutl beside etcd".to_owned());
             }
-            (Operation::Incident(Incident::DamagedFile { .. } | Incident::SlowSnapshot), _) if !candidate.is_ours() => {
+            (Spec::DamagedFile { .. } | Spec::SlowSnapshot, _) if !candidate.is_ours() => {
                 return missing("it depends on fairlead's files and log retention".to_owned());
             }
-            (Operation::Firewall(Firewall::PreferredCutOff), _) if !candidate.is_ours() => {
+            (Spec::Firewall(Firewall::PreferredCutOff), _) if !candidate.is_ours() => {
                 return missing(format!("{} has no --leader-priority", candidate.name));
             }
             _ => {}
@@ -195,8 +195,8 @@ fn first_program(plan: &Plan, candidate: &Candidate) -> Result<Target, Error> {
 }
 
 pub(super) async fn start(plan: &Plan, program: Target, options: &Options) -> Result<Cluster, Error> {
-    let spares = plan.operations().map(Operation::spares).sum();
-    let has_firewall = plan.operations().any(|operation| matches!(operation, Operation::Firewall(_)));
+    let spares = plan.faults().map(Spec::spares).sum();
+    let has_firewall = plan.faults().any(|fault| matches!(fault, Spec::Firewall(_)));
     let network = has_firewall.then(|| Network::create(plan.members + spares)).transpose();
     let network = network.map_err(|error| Error::Precondition { what: format!("{}: {error}", plan.scenario) })?;
     let mut config = Config::new(program);
@@ -244,7 +244,7 @@ async fn play_epochs(
         ground.recorder.member(number, MemberStep::Started);
         ground.recorder.member(number, MemberStep::Ready);
     }
-    let describe = |planned: &Planned| (planned.at_ms, planned.for_ms, planned.fault.operation());
+    let describe = |planned: &Planned| (planned.at_ms, planned.for_ms, Some(planned.fault.clone()));
     for (number, epoch) in epochs(&plan.schedule, plan.safety_ms, describe).iter().enumerate() {
         let mut playing = Playing::start(ground)?;
         let played = playing.play(plan, number, epoch, nemesis).await;
@@ -265,7 +265,7 @@ async fn play_epochs(
     }
     // etcd reports a rollback with a panic.
     let may_panic = matches!(ground.program, Target::Etcd(_))
-        && plan.operations().any(|it| matches!(it, Operation::Incident(Incident::Rollback | Incident::HiddenRollback)));
+        && plan.faults().any(|it| matches!(it, Spec::Rollback | Spec::HiddenRollback));
     let scanned = logs::scan(ground, plan.members, plan.may_end() || may_panic);
     scanned.map_err(|source| Error::File { path: ground.cluster.dir().to_owned(), source })?;
     Ok(doubts)

@@ -1,15 +1,15 @@
 //! Scenarios for the continuous archive and for restores to a point in it.
 
 use super::build::{Setting, crowd, plan, schedule, snapshots_often};
+use crate::fault::Spec;
 use crate::fault::archive::UNARCHIVED_MIB_MAX;
-use crate::fault::{Operation, Spec};
 use crate::model::random::Random;
 use crate::nemesis::Role;
 use crate::run::Plan;
 use crate::traffic::etcd::Kind;
 
-const OUTAGE: Spec = Spec::Operation(Operation::ArchiveOutage { flood_mib: 0 });
-const OVERFLOW: Spec = Spec::Operation(Operation::ArchiveOutage { flood_mib: UNARCHIVED_MIB_MAX + 16 });
+const OUTAGE: Spec = Spec::ArchiveOutage { flood_mib: 0 };
+const OVERFLOW: Spec = Spec::ArchiveOutage { flood_mib: UNARCHIVED_MIB_MAX + 16 };
 
 fn archived(name: &str, setting: &Setting, rows: Vec<(u64, u64, Role, Spec)>) -> Plan {
     let crowds = vec![
@@ -30,7 +30,7 @@ pub(super) fn full(setting: &Setting) -> Plan {
     let mut random = Random::new(setting.seed);
     let mut around = |at_ms: u64| at_ms + random.below(600);
     let rows = vec![
-        (0, 0, Role::All, Spec::Operation(Operation::Archive { revisions: 50, times: 10 })),
+        (0, 0, Role::All, Spec::Archive { revisions: 50, times: 10 }),
         (around(1_500), 800, Role::Leader, Spec::Kill),
         (around(6_000), 3_000, Role::Leader, Spec::Partition),
         // The leader changes during this outage, so followers have to keep the unarchived log too.
@@ -53,7 +53,7 @@ pub(super) fn full(setting: &Setting) -> Plan {
 
 pub(super) fn short(setting: &Setting) -> Plan {
     let rows = vec![
-        (0, 0, Role::All, Spec::Operation(Operation::Archive { revisions: 3, times: 2 })),
+        (0, 0, Role::All, Spec::Archive { revisions: 3, times: 2 }),
         (1_000, 1_500, Role::All, OUTAGE),
         (1_500, 300, Role::Leader, Spec::Kill),
     ];

@@ -1,6 +1,6 @@
 //! What plans have in common: crowds, flags, limits, and short ways to write a schedule.
 
-use crate::fault::{ELECTION_MS_DEFAULT, Operation, Spec};
+use crate::fault::{ELECTION_MS_DEFAULT, Spec};
 use crate::history::Limits;
 use crate::nemesis::{Planned, Role};
 use crate::run::Plan;
@@ -134,8 +134,8 @@ fn election_ms(planned: &Planned) -> u64 {
 /// The large values that a fault writes to the log, in MiB.
 fn bulk_mib(planned: &Planned) -> u32 {
     match &planned.fault {
-        Spec::Operation(Operation::Backup { ballast_mib, .. }) => *ballast_mib,
-        Spec::Operation(Operation::ArchiveOutage { flood_mib }) => *flood_mib,
+        Spec::Backup { ballast_mib, .. } => *ballast_mib,
+        Spec::ArchiveOutage { flood_mib } => *flood_mib,
         Spec::Flags(flags) => flags.large_put_bytes().div_ceil(1 << 20),
         _ => 0,
     }

@@ -1,7 +1,7 @@
 //! Scenarios with the kernel's firewall. The members have the default timeouts, and run in network namespaces.
 
 use super::build::{Setting, crowd, everybody, plan, schedule};
-use crate::fault::{Firewall, FirewallAction, Operation, Spec};
+use crate::fault::{Firewall, FirewallAction, Spec};
 use crate::model::random::Random;
 use crate::nemesis::Role;
 use crate::run::Plan;
@@ -11,7 +11,7 @@ use crate::traffic::etcd::Kind;
 const DURATIONS_MS: [u64; 3] = [600, 2_500, 6_000];
 
 fn spec(firewall: Firewall) -> Spec {
-    Spec::Operation(Operation::Firewall(firewall))
+    Spec::Firewall(firewall)
 }
 
 /// A plan with little traffic, for faults that depend on timing.

@@ -1,24 +1,24 @@
 //! Scenarios for an operator's work: membership changes, auth changes and restores.
 
 use super::build::{Setting, crowd, lag, plan, schedule, snapshots_often, some};
-use crate::fault::{Operation, Spec};
+use crate::fault::Spec;
 use crate::model::random::Random;
 use crate::nemesis::{Menu, Role, draw_operations, expand};
 use crate::run::Plan;
 use crate::traffic::etcd::Kind;
 
-const LEARNER: Operation = Operation::AddLearner { isolate: false, promote: true };
+const LEARNER: Spec = Spec::AddLearner { isolate: false, promote: true };
 const DRAWN_MS: u64 = 25_000;
 
 type Row = (u64, u64, Role, Spec);
 
 /// Membership changes wait for each other, so several may have the same time.
-fn at(at_ms: u64, operation: Operation) -> Row {
+fn at(at_ms: u64, operation: Spec) -> Row {
     lasting(at_ms, 0, operation)
 }
 
-fn lasting(at_ms: u64, for_ms: u64, operation: Operation) -> Row {
-    (at_ms, for_ms, Role::All, Spec::Operation(operation))
+fn lasting(at_ms: u64, for_ms: u64, operation: Spec) -> Row {
+    (at_ms, for_ms, Role::All, operation)
 }
 
 fn operated(name: &str, setting: &Setting, rows: impl IntoIterator<Item = Row>) -> Plan {
@@ -26,7 +26,7 @@ fn operated(name: &str, setting: &Setting, rows: impl IntoIterator<Item = Row>) 
     crowds.extend([crowd(Kind::Unique, 2, 40), crowd(Kind::Lease, 2, 50)]);
     let mut plan = plan(name, setting, crowds, schedule(rows));
     plan.flags.extend(snapshots_often(setting));
-    if plan.operations().any(|operation| operation == Operation::Auth) {
+    if plan.faults().any(|fault| *fault == Spec::Auth) {
         plan.flags.push("--bcrypt-cost=4".to_owned());
     }
     plan
@@ -34,15 +34,15 @@ fn operated(name: &str, setting: &Setting, rows: impl IntoIterator<Item = Row>) 
 
 /// A follower is away while auth is enabled and changed, and learns of it from a snapshot.
 pub(super) fn auth_over_snapshot(setting: &Setting) -> Plan {
-    operated("S-18", setting, [(200, 0, Role::Follower(0), lag(setting)), lasting(500, 3_000, Operation::Auth)])
+    operated("S-18", setting, [(200, 0, Role::Follower(0), lag(setting)), lasting(500, 3_000, Spec::Auth)])
 }
 
 pub(super) fn wiped(setting: &Setting) -> Plan {
     let leader = setting.seed.is_multiple_of(2);
     let rows = [
-        at(300, Operation::ReplaceMember { leader }),
+        at(300, Spec::ReplaceMember { leader }),
         (600, 1_200, Role::Follower(0), Spec::Partition),
-        lasting(3_000, 1_000, Operation::Restore { bump: false }),
+        lasting(3_000, 1_000, Spec::Restore { bump: false }),
     ];
     operated("S-28", setting, rows)
 }
@@ -50,13 +50,13 @@ pub(super) fn wiped(setting: &Setting) -> Plan {
 pub(super) fn members(setting: &Setting) -> Plan {
     let changes = [
         LEARNER,
-        Operation::AddVoter,
-        Operation::AddLearner { isolate: true, promote: true },
+        Spec::AddVoter,
+        Spec::AddLearner { isolate: true, promote: true },
         LEARNER,
-        Operation::UpdatePeerUrl { leader: true },
-        Operation::RemoveMember { leader: false },
-        Operation::RemoveMember { leader: false },
-        Operation::ReplaceMember { leader: false },
+        Spec::UpdatePeerUrl { leader: true },
+        Spec::RemoveMember { leader: false },
+        Spec::RemoveMember { leader: false },
+        Spec::ReplaceMember { leader: false },
     ];
     let mut plan = operated("members", setting, (1..).zip(changes).map(|(turn, change)| at(turn * 300, change)));
     plan.members = 1;
@@ -65,7 +65,7 @@ pub(super) fn members(setting: &Setting) -> Plan {
 
 pub(super) fn auth(setting: &Setting) -> Plan {
     let rows = [
-        lasting(200, 14_000, Operation::Auth),
+        lasting(200, 14_000, Spec::Auth),
         (2_000, 2_500, Role::Leader, Spec::Partition),
         (5_500, 800, Role::Follower(0), Spec::Kill),
         (8_000, 1_500, Role::Follower(1), Spec::Delay { ms: 100, jitter_ms: 100 }),
@@ -78,9 +78,9 @@ pub(super) fn auth(setting: &Setting) -> Plan {
 pub(super) fn restore(setting: &Setting) -> Plan {
     let mut random = Random::new(setting.seed);
     let rows = [
-        lasting(random.between(200, 1_500), 1_000, Operation::Restore { bump: false }),
+        lasting(random.between(200, 1_500), 1_000, Spec::Restore { bump: false }),
         (3_000, 800, Role::Leader, Spec::Kill),
-        lasting(random.between(3_000, 5_000), 1_000, Operation::Restore { bump: true }),
+        lasting(random.between(3_000, 5_000), 1_000, Spec::Restore { bump: true }),
         (6_500, 1_500, Role::Leader, Spec::Partition),
     ];
     operated("restore", setting, rows)

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::build::{Setting, crowd, lag, plan, schedule, snapshots_often, some};
-use crate::fault::{MemberFlags, Operation, Spec};
+use crate::fault::{MemberFlags, Spec};
 use crate::model::random::Random;
 use crate::nemesis::Role;
 use crate::run::Plan;
@@ -28,7 +28,7 @@ pub(super) fn weighted(setting: &Setting) -> Vec<(u64, Spec)> {
         (2, Spec::StaleReplies { must_depose: false }),
         (1, Spec::RoundTrip { ms: random.between(50, 300), idle: false }),
         (1, Spec::RoundTrip { ms: random.between(50, 300), idle: true }),
-        (2 * u64::from(setting.ours), Spec::Operation(Operation::Backup { ballast_mib: 4, count: 1 })),
+        (2 * u64::from(setting.ours), Spec::Backup { ballast_mib: 4, count: 1 }),
     ]);
     faults
 }
@@ -67,7 +67,7 @@ pub(super) fn distance(setting: &Setting) -> Plan {
 
 pub(super) fn backup(setting: &Setting) -> Plan {
     let at_ms = Random::new(setting.seed).between(200, 2_000);
-    let rows = [(at_ms, 0, Role::Leader, Spec::Operation(Operation::Backup { ballast_mib: 96, count: 3 }))];
+    let rows = [(at_ms, 0, Role::Leader, Spec::Backup { ballast_mib: 96, count: 3 })];
     let mut crowds = some();
     crowds.push(crowd(Kind::Lease, 2, 50));
     plan("backup", setting, crowds, schedule(rows))
@@ -101,12 +101,7 @@ pub(super) fn uneven(setting: &Setting) -> Plan {
         (6_500, 0, Role::Leader, Spec::StaleReplies { must_depose: false }),
         (11_000, 500, Role::Leader, Spec::LateLink { inbound: false }),
     ];
-    rows.extend(setting.ours.then_some((
-        11_000,
-        0,
-        Role::Follower(0),
-        Spec::Operation(Operation::Backup { ballast_mib: 2, count: 1 }),
-    )));
+    rows.extend(setting.ours.then_some((11_000, 0, Role::Follower(0), Spec::Backup { ballast_mib: 2, count: 1 })));
     let mut plan = plan("uneven", setting, some(), schedule(rows));
     plan.warm_up_ms = 1_000;
     plan

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use fairlead_store::base::net::Served;
-use fairlead_store::raft::Failure;
+use fairlead_store::base::net::fabric::Failure;
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use http_body::{Body as _, Frame};

@@ -1,6 +1,6 @@
 //! Draws the incidents of a simulated run.
 
-use crate::fault::{DataFile, FileDamage, Incident};
+use crate::fault::{DataFile, FileDamage, Spec};
 use crate::model::random::Random;
 
 /// Shorter schedules get no incidents.
@@ -12,7 +12,7 @@ const SYNC_DELAY_MS: (u64, u64) = (225, 500);
 ///
 /// One that stops no member may run beside the other faults, where it tests safety. One of any kind follows them, on the
 /// members, flags and files that they have left. It runs alone, so that its deadlines are checked.
-pub(super) fn draw_incidents(seed: u64, length_ms: u64) -> Vec<(u64, u64, Incident)> {
+pub(super) fn draw_incidents(seed: u64, length_ms: u64) -> Vec<(u64, u64, Spec)> {
     let (mut random, mut drawn) = (Random::new(seed ^ 0x696e_6369_6465_6e74), Vec::new());
     if length_ms < LENGTH_MS_MIN {
         return drawn;
@@ -25,25 +25,25 @@ pub(super) fn draw_incidents(seed: u64, length_ms: u64) -> Vec<(u64, u64, Incide
         0..4 => {
             let files = [DataFile::FlushedSegment, DataFile::NewestSegment, DataFile::Identity, DataFile::Generation];
             let (file, damage) = (files[random.below(4) as usize], FileDamage::ALL[random.below(4) as usize]);
-            Incident::DamagedFile { file, damage }
+            Spec::DamagedFile { file, damage }
         }
-        4..7 => Incident::Rollback,
+        4..7 => Spec::Rollback,
         7..10 => dialling(&mut random),
         10..12 => slow_syncs(&mut random, true),
-        12..14 => Incident::SlowSnapshot,
-        14 => Incident::StaggeredStart,
-        _ => Incident::IsolatedStart,
+        12..14 => Spec::SlowSnapshot,
+        14 => Spec::StaggeredStart,
+        _ => Spec::IsolatedStart,
     };
     let for_ms = random.between(500, 2_500);
-    let cell = random.pick(&Incident::matrix()).copied().filter(|_| random.chance(330));
+    let cell = random.pick(&Spec::matrix()).cloned().filter(|_| random.chance(330));
     drawn.push((length_ms - 1, for_ms, cell.unwrap_or(incident)));
     drawn
 }
 
-fn dialling(random: &mut Random) -> Incident {
-    Incident::Dialling { leader: random.chance(650), inbound: random.chance(650) }
+fn dialling(random: &mut Random) -> Spec {
+    Spec::Dialling { leader: random.chance(650), inbound: random.chance(650) }
 }
 
-fn slow_syncs(random: &mut Random, restart: bool) -> Incident {
-    Incident::SlowSyncs { delay_ms: random.between(SYNC_DELAY_MS.0, SYNC_DELAY_MS.1), restart }
+fn slow_syncs(random: &mut Random, restart: bool) -> Spec {
+    Spec::SlowSyncs { delay_ms: random.between(SYNC_DELAY_MS.0, SYNC_DELAY_MS.1), restart }
 }

@@ -14,7 +14,7 @@ use fairlead_store::base::config::{ClusterState, Config, InitialCluster, Url};
 use fairlead_store::base::net::{self, Fabric, Served};
 use fairlead_store::offline::restore;
 use fairlead_store::storage::log::{self, Log, MemDisk, RealDisk};
-use fairlead_store::{Options, Seams, Store};
+use fairlead_store::{Seams, Store};
 use futures::future::BoxFuture;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -44,8 +44,7 @@ pub(crate) enum End {
 /// A member.
 pub(crate) struct Member {
     host: Host,
-    config: Config,
-    pub(crate) options: Options,
+    pub(crate) config: Config,
     engines: Engines,
     disk: MemDisk,
     /// An earlier copy of disk and engines.
@@ -92,7 +91,7 @@ pub(crate) fn members(
             world.network.name(&peer.to_string(), host);
             world.network.alias(&second_peer_url(host), &peer_url(host));
             let name = format!("n{}", host + 1);
-            let config = Config {
+            let mut config = Config {
                 data_dir: folder.join(&name),
                 listen_client_urls: vec![client.clone()],
                 advertise_client_urls: vec![client],
@@ -102,12 +101,10 @@ pub(crate) fn members(
                 name,
                 ..store.clone()
             };
-            let mut options = Options::default();
-            options.auth.bcrypt_cost = 4;
+            config.auth.bcrypt_cost = 4;
             Ok(Member {
                 host,
                 config,
-                options,
                 engines: Engines::default(),
                 disk: MemDisk::new(true),
                 chance: StdRng::from_rng(&mut chance),
@@ -150,9 +147,9 @@ impl Member {
             Arc::new(move |reason| tell(reason))
         });
         self.shutdown = CancellationToken::new();
-        let (config, options, shutdown) = (self.config.clone(), self.options.clone(), self.shutdown.clone());
+        let (config, shutdown) = (self.config.clone(), self.shutdown.clone());
         drop(runtime.spawn(async move {
-            let run = async { Store::build_with(config, options, seams).await?.run(shutdown).await };
+            let run = async { Store::build(config, seams).await?.run(shutdown).await };
             let reason = run.await.err().map(|error| format!("{:#}", anyhow::Error::from(error)));
             tell(reason.unwrap_or_else(|| "it has shut down".to_owned()));
         }));
@@ -221,7 +218,7 @@ impl Member {
         let (engines, plug) = (self.engines.clone(), Plug::new(StdRng::from_rng(&mut self.chance)));
         let mut options = restore::Options::default();
         options.bump_revision = bump;
-        restore::restore_with(backup, &self.config, Arc::new(move |folder| engines.open(folder, &plug)), options)?;
+        restore::restore(backup, &self.config, Arc::new(move |folder| engines.open(folder, &plug)), options)?;
         // A restore writes its empty log into real files. The disk in memory gets one that begins at the same entry.
         let (_, directory) = self.log();
         let written = log::inspect(&RealDisk::buffered(false), &directory)?;
@@ -301,7 +298,7 @@ struct Addresses {
 }
 
 impl Fabric for Addresses {
-    fn way(&self, url: &str) -> fairlead_store::raft::InProcess {
+    fn way(&self, url: &str) -> fairlead_store::base::net::fabric::InProcess {
         BoxCloneSyncService::new(Caller { network: self.network.clone(), from: self.sender, url: url.to_owned() })
     }
 

@@ -27,9 +27,9 @@ mod world;
 
 use std::time::Duration;
 
-pub use run::{Plan, STEPS, run, run_with_lying_detector};
 #[cfg(feature = "planted")]
-pub use run::{run_planted, run_with_bug};
+pub use run::run_with_bug;
+pub use run::{Plan, STEPS, run, run_with_lying_detector};
 pub use schedule::{Blow, Strike, Whom, draw};
 
 /// How long a member may take to answer what the run itself asks.

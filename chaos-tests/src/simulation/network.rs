@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use fairlead_store::base::net::Served;
-use fairlead_store::raft::Failure;
+use fairlead_store::base::net::fabric::Failure;
 use http::{request, response};
 use http_body::Frame;
 use rand::rngs::StdRng;

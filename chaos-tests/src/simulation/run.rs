@@ -23,7 +23,7 @@ use super::restore::{replace_cluster, restore_all};
 use super::schedule::{Blow, Strike, draw};
 use super::stage::Stage;
 use super::{ASK_WITHIN, STATUS_WITHIN, scripted, strike};
-use crate::fault::Operation;
+use crate::fault::Spec;
 use crate::history::{Event, HashKv, Header, Limits, MemberStep, Phase, Range, Request, SCHEMA, SIMULATION};
 use crate::operate::{Epoch, epochs};
 use crate::record::Recorder;
@@ -105,26 +105,13 @@ pub fn run(plan: &Plan, history: &Path) -> anyhow::Result<Ran> {
     on_a_thread(plan, history, || ())
 }
 
-/// The same with a bug switched on, or none.
+/// As [`run`], with a bug switched on.
 ///
 /// # Errors
 /// As [`run`].
 #[cfg(feature = "planted")]
-pub fn run_planted(
-    plan: &Plan,
-    history: &Path,
-    bug: Option<fairlead_store::base::planted::Bug>,
-) -> anyhow::Result<Ran> {
-    on_a_thread(plan, history, move || fairlead_store::base::planted::on_this_thread(bug))
-}
-
-/// As [`run_planted`], for a bug of either kind.
-///
-/// # Errors
-/// As [`run`].
-#[cfg(feature = "planted")]
-pub fn run_with_bug(plan: &Plan, history: &Path, bug: fairlead_store::base::planted::AnyBug) -> anyhow::Result<Ran> {
-    on_a_thread(plan, history, move || fairlead_store::base::planted::any_on_this_thread(Some(bug)))
+pub fn run_with_bug(plan: &Plan, history: &Path, bug: fairlead_store::base::planted::Bug) -> anyhow::Result<Ran> {
+    on_a_thread(plan, history, move || fairlead_store::base::planted::on_this_thread(Some(bug)))
 }
 
 /// As [`run`], with members that get random answers when they check whether their leader is dead.
@@ -170,7 +157,7 @@ fn simulate(plan: &Plan, history: PathBuf) -> anyhow::Result<Ran> {
         plan: Some(serde_json::to_value(plan)?),
     };
     let make = || Ok(Recorder::create(&history, &header)?);
-    let spares = plan.schedule.iter().filter_map(|strike| strike.blow.script()).map(Operation::spares).sum();
+    let spares = plan.schedule.iter().filter_map(|strike| strike.blow.script()).map(Spec::spares).sum();
     let mut stage = Stage::build((plan.members, spares), &store(), folder.path(), plan.seed, make)?;
     let doubts = play_epochs(plan, &mut stage)?;
     let recorder = Arc::clone(&stage.recorder);
@@ -211,7 +198,7 @@ fn store() -> config::Config {
 /// Plays one epoch after the other, with a restore between two; what is doubtful about them.
 fn play_epochs(plan: &Plan, stage: &mut Stage) -> anyhow::Result<Vec<String>> {
     let (mut doubts, safety) = (Vec::new(), plan.steps.saturating_sub(WARM_UP_STEPS + LIVENESS_STEPS));
-    let describe = |strike: &Strike| (strike.at_ms, strike.for_ms, strike.blow.script());
+    let describe = |strike: &Strike| (strike.at_ms, strike.for_ms, strike.blow.script().cloned());
     for (number, epoch) in epochs(&plan.schedule, safety, describe).iter().enumerate() {
         doubts.extend(play(plan, number, epoch, stage)?);
         restore_all(stage, &store(), plan.seed, number)?;
@@ -270,15 +257,15 @@ fn suffer(
     stage: &mut Stage,
     leader: &AtomicUsize,
 ) -> anyhow::Result<Vec<JoinHandle<Result<(), String>>>> {
-    let mut strikes = epoch.faults.iter().copied().peekable();
+    let mut strikes = epoch.faults.iter().cloned().peekable();
     let (mut in_force, mut scripts) = (BTreeMap::new(), Vec::new());
     for now in epoch.span.clone() {
         while let Some(strike) = strikes.next_if(|strike| strike.at_ms <= now) {
             if let Some(operation) = strike.blow.script() {
-                scripts.push(scripted::operate(stage, strike.number, operation, strike.for_ms));
+                scripts.push(scripted::operate(stage, strike.number, operation.clone(), strike.for_ms));
                 continue;
             }
-            let force = strike::apply(stage, strike, leader.load(Ordering::Relaxed))?;
+            let force = strike::apply(stage, strike.clone(), leader.load(Ordering::Relaxed))?;
             in_force.insert((strike.at_ms + strike.for_ms, strike.number), force);
         }
         while let Some(over) = in_force.first_entry().filter(|first| first.key().0 <= now) {

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::incidents::draw_incidents;
-use crate::fault::{MemberFlags, Operation};
+use crate::fault::{MemberFlags, Spec};
 use crate::model::random::Random;
 use crate::nemesis::draw_operations;
 
@@ -29,7 +29,7 @@ pub enum Whom {
 }
 
 /// What.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Blow {
     /// Its process ends, and is started again.
@@ -84,15 +84,21 @@ pub enum Blow {
         /// Whether writes stop meanwhile, so that leadership rests on heartbeats alone.
         idle: bool,
     },
-    /// An operator's work. Further faults go there, because this enum is exhaustive.
+    /// An operator's work or an incident.
     #[serde(untagged)]
-    Operation(Operation),
+    Operation(#[serde(deserialize_with = "operation")] Spec),
+}
+
+/// Rejects the faults that only real processes can have.
+fn operation<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Spec, D::Error> {
+    let spec = <Spec as Deserialize>::deserialize(deserializer)?;
+    if spec.is_operation() { Ok(spec) } else { Err(serde::de::Error::custom("it is no operation")) }
 }
 
 impl Blow {
     /// Its id in the catalogue.
     #[must_use]
-    pub fn kind(self) -> &'static str {
+    pub fn kind(&self) -> &'static str {
         match self {
             Blow::Kill => "F-01",
             Blow::PowerCut | Blow::PowerCutOfAll => "F-50",
@@ -116,13 +122,17 @@ impl Blow {
     }
 
     /// The work that a script of [`crate::operate`] carries out, if it is that.
-    pub(super) fn script(self) -> Option<Operation> {
-        if let Blow::Operation(operation) = self { Some(operation).filter(|it| it.is_scripted()) } else { None }
+    pub(super) fn script(&self) -> Option<&Spec> {
+        match self {
+            Blow::Operation(Spec::Backup { .. }) => None,
+            Blow::Operation(operation) => Some(operation),
+            _ => None,
+        }
     }
 }
 
 /// A fault of a schedule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Strike {
     /// Its number, from 1.
@@ -163,8 +173,7 @@ pub fn draw(seed: u64, safety_ms: u64) -> Vec<Strike> {
         // Most overlap the one before; some leave time to recover.
         at_ms += random.between(GAP_MS.0, GAP_MS.1) + if is_steady { for_ms } else { 0 };
     }
-    let incidents = draw_incidents(seed, safety_ms).into_iter();
-    let incidents = incidents.map(|(at_ms, for_ms, incident)| (at_ms, for_ms, Operation::Incident(incident)));
+    let incidents = draw_incidents(seed, safety_ms);
     for (at_ms, for_ms, operation) in draw_operations(seed, safety_ms).into_iter().chain(incidents) {
         let (number, blow) = (strikes.len() as u64 + 1, Blow::Operation(operation));
         strikes.push(Strike { number, at_ms, for_ms, on: Whom::Leader, blow });
@@ -194,7 +203,7 @@ fn blow(random: &mut Random) -> Blow {
         24 => Blow::LateLink { inbound: random.chance(500) },
         25 => Blow::StaleReplies,
         26 => Blow::RoundTrip { ms: random.between(50, 300), idle: random.chance(250) },
-        _ => Blow::Operation(Operation::Backup { ballast_mib: 0, count: 1 }),
+        _ => Blow::Operation(Spec::Backup { ballast_mib: 0, count: 1 }),
     }
 }
 

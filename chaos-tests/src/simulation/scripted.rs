@@ -12,7 +12,7 @@ use super::stage::Stage;
 use super::world::STEP;
 use crate::fault::leadership::{move_leadership, slowest_to_step_down};
 use crate::fault::stale_replies::{PeerLinks, Schedule, play};
-use crate::fault::{Operation, figures};
+use crate::fault::{Spec, figures};
 use crate::history::Figures;
 use crate::traffic::etcd::backup::save;
 
@@ -91,9 +91,9 @@ pub(super) fn stale_replies(stage: &Stage, number: u64, mut leader: Host) -> any
 }
 
 /// Starts an operator's script, which records its fault itself and may outlast its time.
-pub(super) fn operate(stage: &Stage, number: u64, operation: Operation, for_ms: u64) -> JoinHandle<Result<(), String>> {
+pub(super) fn operate(stage: &Stage, number: u64, operation: Spec, for_ms: u64) -> JoinHandle<Result<(), String>> {
     let (operator, machines) = (Arc::clone(&stage.operator), stage.machines.clone());
-    let script = async move { operator.perform(&machines, number, operation, Duration::from_millis(for_ms)).await };
+    let script = async move { operator.perform(&machines, number, &operation, Duration::from_millis(for_ms)).await };
     stage.as_clients(|| fairlead_task::spawn(script))
 }
 

@@ -200,7 +200,7 @@ fn puts_resume_one_election_timeout_after_the_leader_falls_silent() {
             // The followers' timers start at the last append, so there must be one just before the fault.
             let pause = cluster.longest_pause(follower, HEARTBEAT);
             assert!(pause <= STEADY_PAUSE_MAX, "puts paused for {pause} ms before the fault");
-            cluster.inject(blow, cluster.leader);
+            cluster.inject(blow.clone(), cluster.leader);
             let (pause, elections) = (cluster.longest_pause(follower, FAULT), cluster.elections(follower));
             assert_eq!(elections, 1, "{blow:?}");
             // A leader that cannot receive goes on sending until its own lease ends.
@@ -218,7 +218,8 @@ fn puts_do_not_pause_when_a_follower_is_cut_off_or_returns() {
         simulate(|cluster| {
             let (isolated, connected) = (cluster.followers[0], cluster.followers[1]);
             // A half partition cuts the link between its target and the first other member.
-            let fault = cluster.inject(blow, if blow == Blow::HalfPartition { cluster.leader } else { isolated });
+            let fault =
+                cluster.inject(blow.clone(), if blow == Blow::HalfPartition { cluster.leader } else { isolated });
             let during = cluster.longest_pause(connected, FAULT);
             assert_eq!(cluster.status(isolated).header.unwrap().revision, 1, "{blow:?}: the follower received puts");
             fault.undo(&mut cluster.stage).unwrap();

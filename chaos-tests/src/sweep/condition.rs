@@ -13,7 +13,6 @@ const STREAMS: [u64; 6] = [470, 330, 220, 150, 100, 70];
 
 /// What a sweep runs on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Layer {
     /// Three members of the store.
     Store,
@@ -24,7 +23,6 @@ pub enum Layer {
 /// What gets worse from one level to the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "`describe` has each")]
 pub enum Condition {
     RoundTrip,
@@ -41,7 +39,6 @@ pub enum Condition {
 /// What a trial can show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "`describe` has each")]
 pub enum Harm {
     NoLeader,

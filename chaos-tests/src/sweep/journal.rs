@@ -13,7 +13,6 @@ use super::{Condition, Harm, Subject};
 
 /// What one trial does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Point {
     /// What is raised.
     pub condition: Condition,
@@ -40,7 +39,6 @@ impl fmt::Display for Point {
 
 /// What one trial has shown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Observed {
     /// The level that the fault really had. A limit is not measured.
     pub measured: Option<u64>,

@@ -62,7 +62,7 @@ impl Ledger {
     }
 
     /// A put has not been answered.
-    pub fn maybe_put(&mut self, key: &str, value: &str) {
+    pub(crate) fn maybe_put(&mut self, key: &str, value: &str) {
         self.stands(key).push(Stand::There(value.to_owned(), None));
     }
 
@@ -73,7 +73,7 @@ impl Ledger {
     }
 
     /// A delete has not been answered.
-    pub fn maybe_deleted(&mut self, key: &str) {
+    pub(crate) fn maybe_deleted(&mut self, key: &str) {
         self.stands(key).push(Stand::Gone);
     }
 
@@ -108,7 +108,7 @@ impl Ledger {
     }
 
     /// A grant or a revoke has not been answered.
-    pub fn maybe_lease(&mut self, lease: i64) {
+    pub(crate) fn maybe_lease(&mut self, lease: i64) {
         self.leases.insert(lease, Lease::Unknown);
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use fairlead_chaos_tests::check::judge;
-use fairlead_chaos_tests::fault::{DataFile, FileDamage, Incident, Operation};
+use fairlead_chaos_tests::fault::{DataFile, FileDamage, Spec};
 use fairlead_chaos_tests::history::{Answer, Code, Event, Failure, FaultStep, History, Outcome, Request, WatchStep};
 use fairlead_chaos_tests::run::{Ran, judge_history};
 use fairlead_chaos_tests::simulation::{Blow, Plan, STEPS, Whom};
@@ -13,8 +13,8 @@ use super::Folder;
 use super::operations::passes_twice_alike;
 use super::uneven::{checked, passes, plan, witnessed};
 
-fn incidents(members: usize, for_ms: u64, incidents: &[Incident]) -> Plan {
-    let row = |incident: &Incident| (10, for_ms, Whom::Leader, Blow::Operation(Operation::Incident(*incident)));
+fn incidents(members: usize, for_ms: u64, incidents: &[Spec]) -> Plan {
+    let row = |incident: &Spec| (10, for_ms, Whom::Leader, Blow::Operation(incident.clone()));
     let crowds = vec![Crowd { kind: Kind::Register, clients: 3, pause_ms: 60 }];
     Plan { members, crowds, ..plan(1, &incidents.iter().map(row).collect::<Vec<_>>()) }
 }
@@ -48,7 +48,7 @@ fn failing_reads(is_failed: impl Fn(u64, &str) -> bool) -> impl FnMut(&mut Event
 fn single_member_refuses_each_damaged_file_and_loses_nothing() {
     let files = [DataFile::FlushedSegment, DataFile::NewestSegment, DataFile::Identity, DataFile::Generation];
     let damages = [FileDamage::ChangedByte, FileDamage::Missing, FileDamage::Empty, FileDamage::Cut];
-    let all = files.map(|file| damages.map(|damage| Incident::DamagedFile { file, damage })).concat();
+    let all = files.map(|file| damages.map(|damage| Spec::DamagedFile { file, damage })).concat();
     let folder = Folder::new();
     let ran = passes(&incidents(1, 0, &all), &folder, "damaged-files");
     assert_eq!(witnessed(&ran, "starts"), 16 * 3);
@@ -67,25 +67,24 @@ fn single_member_refuses_each_damaged_file_and_loses_nothing() {
 
 #[test]
 fn rolled_back_follower_catches_up_and_the_run_is_deterministic() {
-    let damage = Incident::DamagedFile { file: DataFile::NewestSegment, damage: FileDamage::Cut };
+    let damage = Spec::DamagedFile { file: DataFile::NewestSegment, damage: FileDamage::Cut };
     let folder = Folder::new();
-    let ran =
-        passes_twice_alike(&incidents(3, 0, &[Incident::Rollback, Incident::Rollback, damage]), &folder, "rollback");
+    let ran = passes_twice_alike(&incidents(3, 0, &[Spec::Rollback, Spec::Rollback, damage]), &folder, "rollback");
     assert_eq!(witnessed(&ran, "caught_up"), 2);
     assert_violated(&ran, "rollback", "2 of the members [1, 2, 3] served", failing_reads(|member, _| member == 2));
 }
 
 #[test]
 fn old_copy_elects_nobody_while_the_only_other_holder_of_its_writes_is_down() {
-    passes_twice_alike(&incidents(3, 6_000, &[Incident::HiddenRollback]), &Folder::new(), "durable");
+    passes_twice_alike(&incidents(3, 6_000, &[Spec::HiddenRollback]), &Folder::new(), "durable");
 }
 
 #[test]
 fn majority_serves_with_one_way_dialling_and_slow_syncs() {
     let all = [
-        Incident::Dialling { leader: true, inbound: true },
-        Incident::Dialling { leader: false, inbound: false },
-        Incident::SlowSyncs { delay_ms: 400, restart: true },
+        Spec::Dialling { leader: true, inbound: true },
+        Spec::Dialling { leader: false, inbound: false },
+        Spec::SlowSyncs { delay_ms: 400, restart: true },
     ];
     let folder = Folder::new();
     let ran = passes(&incidents(3, 500, &all), &folder, "majority");
@@ -96,7 +95,7 @@ fn majority_serves_with_one_way_dialling_and_slow_syncs() {
 #[test]
 fn one_slow_snapshot_suffices_under_writes() {
     let folder = Folder::new();
-    let ran = passes(&incidents(3, 0, &[Incident::SlowSnapshot]), &folder, "slow-snapshot");
+    let ran = passes(&incidents(3, 0, &[Spec::SlowSnapshot]), &folder, "slow-snapshot");
     assert_eq!(witnessed(&ran, "snapshots"), 1);
     assert_violated(&ran, "one snapshot", "needed 2 snapshots", |event| {
         if let Event::Fault(fault) = event
@@ -110,8 +109,8 @@ fn one_slow_snapshot_suffices_under_writes() {
 #[test]
 fn member_that_starts_without_a_quorum_fails_no_client() {
     let folder = Folder::new();
-    passes(&incidents(1, 0, &[Incident::StaggeredStart]), &folder, "single-restart");
-    let ran = passes(&incidents(3, 3_000, &[Incident::IsolatedStart, Incident::StaggeredStart]), &folder, "lone-start");
+    passes(&incidents(1, 0, &[Spec::StaggeredStart]), &folder, "single-restart");
+    let ran = passes(&incidents(3, 3_000, &[Spec::IsolatedStart, Spec::StaggeredStart]), &folder, "lone-start");
     assert_violated(&ran, "starting member", "all endpoints", failing_reads(|_, key| key == "any-endpoint"));
     assert_violated(&ran, "starting member", "failed a watch", |event| {
         if let Event::Watch(watch) = event

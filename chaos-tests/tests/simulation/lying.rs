@@ -1,6 +1,5 @@
 //! No safety guarantee rests on the failure detector: with one that answers at random, only the stability of terms is lost.
 
-use fairlead_chaos_tests::fault::Operation;
 use fairlead_chaos_tests::simulation::{Blow, Plan, run_with_lying_detector};
 
 use super::{Folder, all_runs_pass, seeds};
@@ -13,8 +12,8 @@ const STABILITY: [u8; 2] = [12, 15];
 /// seed has an operator's work, which takes long.
 fn plan(seed: u64) -> Plan {
     let mut plan = Plan::of(seed, STEPS);
-    plan.schedule.retain(|strike| match strike.blow {
-        Blow::Operation(Operation::Incident(_)) => false,
+    plan.schedule.retain(|strike| match &strike.blow {
+        Blow::Operation(spec) if spec.is_incident() => false,
         Blow::Operation(_) => seed.is_multiple_of(10),
         _ => true,
     });

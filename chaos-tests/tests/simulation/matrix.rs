@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use fairlead_chaos_tests::fault::{Incident, Operation, Sickness, Victims};
+use fairlead_chaos_tests::fault::{Sickness, Spec, Victims};
 use fairlead_chaos_tests::history::{Answer, Code, Event, Failure, Outcome, Request};
 use fairlead_chaos_tests::simulation::{Blow, Plan, STEPS, Whom};
 use fairlead_chaos_tests::traffic::etcd::{Crowd, Kind};
@@ -13,26 +13,26 @@ use super::uneven::{checked, plan};
 use super::{Folder, all_pass, seeds};
 
 pub(super) fn cell(seed: u64, victims: Victims, sickness: Sickness) -> Plan {
-    alone(seed, Incident::Sick { victims, sickness })
+    alone(seed, Spec::Sick { victims, sickness })
 }
 
 /// The seed shifts the start and the end of the fault against the members' timers.
-fn alone(seed: u64, incident: Incident) -> Plan {
+fn alone(seed: u64, incident: Spec) -> Plan {
     let crowd = |kind, clients, pause_ms| Crowd { kind, clients, pause_ms };
     let crowds = vec![crowd(Kind::Register, 3, 100), crowd(Kind::Lease, 1, 200), crowd(Kind::Lock, 1, 200)];
-    let row = (seed * 37 % 500, seed * 91 % 500, Whom::Leader, Blow::Operation(Operation::Incident(incident)));
+    let row = (seed * 37 % 500, seed * 91 % 500, Whom::Leader, Blow::Operation(incident));
     Plan { crowds, ..plan(seed, &[row]) }
 }
 
 /// Walks along diagonals, so that the first five seeds have every sickness and all victims.
-fn incident_of(seed: u64) -> Incident {
-    let cells = Incident::matrix();
-    cells[seed as usize * 6 % cells.len()]
+fn incident_of(seed: u64) -> Spec {
+    let cells = Spec::matrix();
+    cells[seed as usize * 6 % cells.len()].clone()
 }
 
 #[test]
 fn every_cell_keeps_all_guarantees() {
-    let cells = Incident::matrix().len() as u64;
+    let cells = Spec::matrix().len() as u64;
     assert_eq!((0..cells).map(incident_of).collect::<HashSet<_>>().len() as u64, cells);
     all_pass("every_cell", seeds(1..1 + cells, 1..1 + cells, 1..201), |seed| Plan {
         members: if seed % 100 >= 75 { 5 } else { 3 },
@@ -43,8 +43,8 @@ fn every_cell_keeps_all_guarantees() {
 #[test]
 fn random_seeds_draw_the_whole_matrix() {
     let blows: Vec<Blow> = (1..=500).flat_map(|seed| Plan::of(seed, STEPS).schedule).map(|it| it.blow).collect();
-    for cell in Incident::matrix() {
-        assert!(blows.contains(&Blow::Operation(Operation::Incident(cell))), "{cell:?}");
+    for cell in Spec::matrix() {
+        assert!(blows.contains(&Blow::Operation(cell.clone())), "{cell:?}");
     }
 }
 

@@ -2,24 +2,24 @@
 
 use std::collections::BTreeSet;
 
-use fairlead_chaos_tests::fault::Operation;
+use fairlead_chaos_tests::fault::Spec;
 use fairlead_chaos_tests::simulation::{Blow, Plan, STEPS, Whom};
 
 use super::uneven::{checked, passes, plan, witnessed};
 use super::{Folder, SEEDS_TEST};
 
-fn at(at_ms: u64, for_ms: u64, operation: Operation) -> (u64, u64, Whom, Blow) {
+fn at(at_ms: u64, for_ms: u64, operation: Spec) -> (u64, u64, Whom, Blow) {
     (at_ms, for_ms, Whom::Leader, Blow::Operation(operation))
 }
 
 /// A learner is cut off together with the leader.
 pub(super) fn isolated_learner(seed: u64) -> Plan {
-    plan(seed, &[at(100, 0, Operation::AddLearner { isolate: true, promote: false })])
+    plan(seed, &[at(100, 0, Spec::AddLearner { isolate: true, promote: false })])
 }
 
 /// S-18: a follower learns from a snapshot that auth was enabled and changed.
 pub(super) fn auth_over_snapshot(seed: u64) -> Plan {
-    plan(seed, &[(100, 2_600, Whom::Follower(0), Blow::Lag), at(200, 1_200, Operation::Auth)])
+    plan(seed, &[(100, 2_600, Whom::Follower(0), Blow::Lag), at(200, 1_200, Spec::Auth)])
 }
 
 /// Runs a plan twice, or once for `make test`, and returns the first run.
@@ -36,10 +36,10 @@ pub(super) fn passes_twice_alike(plan: &Plan, folder: &Folder, name: &str) -> fa
 
 #[test]
 fn one_three_five_three_members_lose_nothing_and_none_of_the_first_three_is_left() {
-    let learner = Operation::AddLearner { isolate: false, promote: true };
-    let (remove, replace) = (Operation::RemoveMember { leader: false }, Operation::ReplaceMember { leader: false });
-    let update = Operation::UpdatePeerUrl { leader: true };
-    let changes = [Operation::AddVoter, learner, learner, Operation::AddVoter, update, remove, remove, replace];
+    let learner = Spec::AddLearner { isolate: false, promote: true };
+    let (remove, replace) = (Spec::RemoveMember { leader: false }, Spec::ReplaceMember { leader: false });
+    let update = Spec::UpdatePeerUrl { leader: true };
+    let changes = [Spec::AddVoter, learner.clone(), learner, Spec::AddVoter, update, remove.clone(), remove, replace];
     let rows: Vec<_> = (1..).zip(changes).map(|(turn, change)| at(turn * 10, 0, change)).collect();
     let folder = Folder::new();
     let ran = passes(&Plan { members: 1, ..plan(1, &rows) }, &folder, "members");
@@ -51,8 +51,8 @@ fn one_three_five_three_members_lose_nothing_and_none_of_the_first_three_is_left
 #[test]
 fn auth_and_a_replacement_under_a_power_cut_are_deterministic() {
     let rows = [
-        at(100, 1_500, Operation::Auth),
-        at(200, 0, Operation::ReplaceMember { leader: true }),
+        at(100, 1_500, Spec::Auth),
+        at(200, 0, Spec::ReplaceMember { leader: true }),
         (1_200, 200, Whom::Leader, Blow::PowerCutOfAll),
     ];
     let folder = Folder::new();
@@ -62,7 +62,7 @@ fn auth_and_a_replacement_under_a_power_cut_are_deterministic() {
 
 #[test]
 fn cluster_goes_on_after_restores_with_and_without_a_bump_and_is_deterministic() {
-    let restore = |at_ms, bump| at(at_ms, 400, Operation::Restore { bump });
+    let restore = |at_ms, bump| at(at_ms, 400, Spec::Restore { bump });
     let rows = [restore(100, true), (500, 100, Whom::Leader, Blow::PowerCutOfAll), restore(600, false)];
     let folder = Folder::new();
     let ran = passes_twice_alike(&plan(1, &rows), &folder, "restore");

@@ -5,7 +5,7 @@ use std::time::Instant;
 use fairlead_chaos_tests::check::InvariantId;
 use fairlead_chaos_tests::fault::{Sickness, Victims};
 use fairlead_chaos_tests::simulation::{Blow, Plan, Strike, Whom, run, run_with_bug};
-use fairlead_store::base::planted::AnyBug;
+use fairlead_store::base::planted::Bug;
 
 use super::{Folder, complaint, matrix, operations, uneven};
 
@@ -26,8 +26,9 @@ fn often(seed: u64, every_ms: u64, for_ms: u64, blows: &[(Whom, Blow)]) -> Plan 
     let safety = STEPS - 3_500;
     let at = (0..).map(|turn| 200 + seed % 7 * 30 + turn * every_ms).take_while(|at| at + for_ms < safety);
     let strikes = (1..).zip(at).zip(blows.iter().cycle());
-    plan.schedule =
-        strikes.map(|((number, at_ms), (on, blow))| Strike { number, at_ms, for_ms, on: *on, blow: *blow }).collect();
+    plan.schedule = strikes
+        .map(|((number, at_ms), (on, blow))| Strike { number, at_ms, for_ms, on: *on, blow: blow.clone() })
+        .collect();
     plan
 }
 
@@ -86,8 +87,8 @@ const HUNTS: [Hunt; 20] = [
     },
 ];
 
-fn bug(name: &str) -> AnyBug {
-    AnyBug::all().find(|(number, _)| *number == name).map(|(_, bug)| bug).expect("it is in the catalogue")
+fn bug(name: &str) -> Bug {
+    Bug::ALL.iter().copied().find(|(number, _)| *number == name).map(|(_, bug)| bug).expect("it is in the catalogue")
 }
 
 /// The first seed that finds it, the guarantee, and how many seconds all took.

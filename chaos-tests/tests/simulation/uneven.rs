@@ -1,7 +1,7 @@
 //! Simulated runs that aim at one fault each: distance, stale replies, backups. Each asserts that its fault took effect.
 
 use fairlead_chaos_tests::check::Verdict;
-use fairlead_chaos_tests::fault::{MemberFlags, Operation};
+use fairlead_chaos_tests::fault::{MemberFlags, Spec};
 use fairlead_chaos_tests::history::{Event, FaultStep};
 use fairlead_chaos_tests::run::{Ran, judge_history};
 use fairlead_chaos_tests::simulation::{Blow, Plan, Strike, Whom, run};
@@ -14,8 +14,8 @@ const OTHER_STEPS: u64 = 3_500;
 /// A plan from (at, for, on, blow).
 pub(super) fn plan(seed: u64, rows: &[(u64, u64, Whom, Blow)]) -> Plan {
     let end = rows.iter().map(|(at_ms, for_ms, ..)| at_ms + for_ms).max().unwrap_or(0);
-    let strike = |(number, &(at_ms, for_ms, on, blow))| Strike { number, at_ms, for_ms, on, blow };
-    Plan { schedule: (1..).zip(rows).map(strike).collect(), ..Plan::of(seed, end + 100 + OTHER_STEPS) }
+    let strike = |(number, (at_ms, for_ms, on, blow))| Strike { number, at_ms, for_ms, on, blow };
+    Plan { schedule: (1..).zip(rows.iter().cloned()).map(strike).collect(), ..Plan::of(seed, end + 100 + OTHER_STEPS) }
 }
 
 /// A member with a long election timeout is made leader and deposed, twice.
@@ -27,7 +27,7 @@ pub(super) fn stale_replies(seed: u64) -> Plan {
 
 /// A backup of each member.
 pub(super) fn backups(seed: u64) -> Plan {
-    let backup = |at_ms, on| (at_ms, 1_000, on, Blow::Operation(Operation::Backup { ballast_mib: 0, count: 1 }));
+    let backup = |at_ms, on| (at_ms, 1_000, on, Blow::Operation(Spec::Backup { ballast_mib: 0, count: 1 }));
     plan(seed, &[backup(100, Whom::Leader), backup(1_200, Whom::Follower(0)), backup(2_300, Whom::Follower(1))])
 }
 

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::ensure;
-use fairlead_client::etcd;
+use fairlead_etcd_client as etcd;
 use fairlead_federation::membership;
 use rand::RngExt as _;
 use tokio::time::sleep;

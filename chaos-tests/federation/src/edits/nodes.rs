@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use fairlead_api::time::{Instant, Precision};
 use fairlead_client::clock;
-use fairlead_client::etcd::{self, Update, kv};
 use fairlead_client::typed::Api;
+use fairlead_etcd_client::{self as etcd, Update, kv};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Pod, PodCondition};
 use serde_json::Value;

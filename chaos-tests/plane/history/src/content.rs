@@ -39,7 +39,6 @@ impl Digest {
 /// What the objects of one record contain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Content {
     /// One for each object or item of the record, in its order.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -58,7 +57,6 @@ pub struct Content {
 /// What one apiserver served as the change journal of all. Times are those of the history's records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ChangeJournal {
     /// When the reading began.
     pub at: u64,
@@ -81,7 +79,6 @@ pub type Contents = BTreeMap<usize, Content>;
 
 /// All that a history file holds.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct Recording {
     /// The header and the records.
     pub history: History,

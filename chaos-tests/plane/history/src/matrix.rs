@@ -13,7 +13,6 @@ pub const WATCH_PROBE: &str = "watch-probe";
 /// What fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Part {
     /// The only store member of the apiserver that the fault targets.
     Member,
@@ -40,7 +39,6 @@ impl Part {
 /// How a part fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Mode {
     /// Its connections are closed, and new ones fail at once.
     Dead,
@@ -59,7 +57,6 @@ impl Mode {
 
 /// One fault of the matrix of parts and modes. It is displayed as its kind in a history, such as `member-cut-off`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Cell {
     /// What fails.
     pub part: Part,

@@ -9,9 +9,9 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use fairlead_client::tls::{Trust, client_config};
 use fairlead_http::Stream;
 use fairlead_http::server::{Handler, Server};
+use fairlead_tls::client::{Trust, client_config};
 use fairlead_tls::{ClientVerifier, PrivateKey, pem};
 use rustls::pki_types::CertificateDer;
 use rustls::server::Acceptor;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use fairlead_api::body::{self, Form};
 use fairlead_api::status::Status;
 use fairlead_client::rest::{FENCE_HEADER, FENCED_MEDIA_TYPE};
-use fairlead_plane_history::{self as history, Content, Facts, Side};
+use fairlead_plane_history::{self as history, Content, Facts, Side, Verb};
 use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::combinators::BoxBody;
@@ -26,7 +26,7 @@ use crate::request::RequestInfo;
 use crate::rule::{Action, Candidate};
 use crate::stale::{self, Cached};
 use crate::upstream::Upstream;
-use crate::{Verb, locked, watch};
+use crate::{locked, watch};
 
 const REQUEST_BYTES_MAX: usize = 8 << 20;
 

@@ -28,8 +28,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use content::{content_digest, stored_content};
 pub use digest::{decode, digest, digest_stored};
-pub use fairlead_client::tls::Identity;
-pub use fairlead_plane_history::Verb;
 #[cfg(any(test, fuzzing))]
 pub use frames::fuzz;
 pub use impostor::fail_grpc_calls;

@@ -8,7 +8,7 @@ use fairlead_api::json::{self, Unknown};
 use fairlead_api::object::{Map, Object};
 use fairlead_api::status::Status;
 use fairlead_client::rest::FENCE_HEADER;
-use fairlead_plane_history::{self as history, Content, Item, Key, List, Version, WatchStep, resource_name};
+use fairlead_plane_history::{self as history, Content, Item, Key, List, Verb, Version, WatchStep, resource_name};
 use fairlead_typed::core_v1::Binding;
 use fairlead_typed::meta_v1::{DeleteOptions, ListMeta, ObjectMeta};
 use fairlead_typed::policy_v1::Eviction;
@@ -16,10 +16,10 @@ use fairlead_typed::{Kind as _, Struct as _, metadata};
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER};
 use http::{Request, Response};
 
+use crate::EventType;
 use crate::content::{self, content_digest};
 use crate::digest::{decode, digest};
 use crate::request::RequestInfo;
-use crate::{EventType, Verb};
 
 /// The largest response, compressed or not.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 256 << 20;
@@ -190,10 +190,8 @@ pub(crate) fn error_step(status: &Status) -> WatchStep {
 
 /// The message of an `ERROR` event, for which its record has no place.
 pub(crate) fn error_content(event: &Object) -> history::Content {
-    let mut content = history::Content::default();
-    content.message =
-        Status::of_object(event).map(|it| it.message.chars().take(MESSAGE_CHARS_MAX).collect()).unwrap_or_default();
-    content
+    let message = Status::of_object(event).map(|it| it.message.chars().take(MESSAGE_CHARS_MAX).collect());
+    history::Content { message: message.unwrap_or_default(), ..Default::default() }
 }
 
 /// The record of a watch event.

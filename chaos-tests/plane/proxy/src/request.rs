@@ -2,9 +2,8 @@
 //!
 //! Source: apiserver `pkg/endpoints/request/requestinfo.go`.
 
+use fairlead_plane_history::Verb;
 use http::{Method, Uri};
-
-use crate::Verb;
 
 /// Subresources whose responses are byte streams rather than objects.
 const STREAMS: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use fairlead_api::gvk::GroupResource;
 use fairlead_api::status::Status;
+use fairlead_plane_history::Verb;
 use serde::{Deserialize, Serialize};
 
-use crate::Verb;
 use crate::request::RequestInfo;
 
 /// The type of a watch event.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fairlead_http::BoxError;
 use fairlead_http::server::{Handler, Server};
+use fairlead_tls::client::Identity;
 use http::header::CONTENT_TYPE;
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -16,7 +17,7 @@ use tokio::sync::Semaphore;
 
 use crate::connection::Tls;
 use crate::proxy::Shared;
-use crate::{Identity, Listener, Proxy};
+use crate::{Listener, Proxy};
 
 /// The name of every webhook as a server. A [`crate::Action::Partition`] that selects it holds its responses.
 pub const WEBHOOK: &str = "webhook";

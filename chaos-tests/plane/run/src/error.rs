@@ -7,7 +7,6 @@ use fairlead_errors::chain;
 
 /// A run that could not be carried out.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// A program or something else that the run needs is missing.
     #[error("{0}")]

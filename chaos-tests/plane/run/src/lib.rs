@@ -29,7 +29,6 @@ mod testbed;
 pub use cluster::{Cluster, Component, Layout, Options, Timing};
 pub use endurance::{Endured, Trend, endure};
 pub use error::Error;
-pub use fairlead_chaos_tests::history::is_plane_history;
 pub use fault::FAULTS;
 pub use index::{IndexRow, index};
 pub use outcome::{Ran, check_file, replay_plan, write_report};

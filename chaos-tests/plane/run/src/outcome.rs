@@ -158,7 +158,7 @@ mod tests {
     use fairlead_plane_history::{Header, History};
 
     use super::*;
-    use crate::is_plane_history;
+    use fairlead_chaos_tests::history::is_plane_history;
 
     #[test]
     fn a_history_is_recognised_and_gives_its_plan_back() {

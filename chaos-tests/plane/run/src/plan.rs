@@ -115,7 +115,6 @@ impl Step {
 /// The target of a fault, resolved when it begins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Who {
     /// A process or client, or all whose names start with what precedes a final `*`.
     Named(String),
@@ -143,7 +142,6 @@ impl From<&str> for Who {
 /// A fault of the control plane.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Fault {
     /// A rule of the proxy for the target's requests or events.
     Proxy(Rule),

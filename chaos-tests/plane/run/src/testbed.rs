@@ -67,9 +67,12 @@ pub async fn start_workloads(testbed: &dyn Testbed, plan: &Plan) -> Result<Runni
     }
     let nodes = testbed.layout().node_names().collect();
     let context = Context { recorder: Arc::clone(testbed.recorder()), seed: plan.seed, nodes, configs };
-    let mut environment = Environment::default();
-    (environment.has_containers, environment.objects) = (has_containers(&plan.scenario), objects(&plan.scenario));
-    let workloads = Running::start_in(&plan.workloads, context, &environment).await.during("start the workloads")?;
+    let environment = Environment {
+        has_containers: has_containers(&plan.scenario),
+        objects: objects(&plan.scenario),
+        ..Environment::default()
+    };
+    let workloads = Running::start(&plan.workloads, context, &environment).await.during("start the workloads")?;
     testbed.after_setup(plan);
     testbed.recorder().record(Phase::Faults);
     sleep(Duration::from_millis(plan.warm_up_ms)).await;
@@ -92,8 +95,7 @@ pub async fn converge(testbed: &dyn Testbed, plan: &Plan, workloads: Running) ->
     for unmet in workloads.converge(Duration::from_millis(plan.limits.converge_ms), || is_converged(testbed)).await {
         testbed.recorder().record(Event::Failure(unmet));
     }
-    let mut content = Content::default();
-    content.journal = testbed.change_journal().await?.map(Box::new);
+    let content = Content { journal: testbed.change_journal().await?.map(Box::new), ..Content::default() };
     testbed.observer().sync().await?;
     testbed.recorder().record_with(&Phase::Final.into(), &content);
     workloads.finish().await;

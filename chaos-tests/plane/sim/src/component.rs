@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
-use fairlead_apiserver::admission::check_types;
-use fairlead_apiserver::config::{Command, Settings};
+use fairlead_apiserver::config::{Config, Request};
+use fairlead_apiserver_admission::check_types;
 use fairlead_controllers::Manager;
 use fairlead_nodeagent::Agent;
 use fairlead_plane_history::{Process, ProcessInfo, ProcessStep, Recorder, Role};
@@ -43,13 +43,13 @@ pub(crate) async fn serve(role: Role, flags: Vec<OsString>, stop: CancellationTo
     const HELP: &str = "the flags ask for help";
     match role {
         Role::Apiserver => {
-            let Command::Serve(settings) = Settings::parse(flags)? else { bail!(HELP) };
-            fairlead_apiserver::process::Process::with_settings(*settings)?.run(stop).await;
+            let Request::Serve(config) = Config::parse(flags)? else { bail!(HELP) };
+            fairlead_apiserver::process::Process::build(*config)?.run(stop).await;
         }
         Role::Controller => {
-            use fairlead_controllers::config::{Request, parse_all};
-            let (Request::Serve(config, _), extended) = parse_all(flags)? else { bail!(HELP) };
-            Manager::build_extended(*config, extended)?.checking_types(check_types).run(stop).await?;
+            use fairlead_controllers::config::{Request, parse};
+            let Request::Serve(config, _) = parse(flags)? else { bail!(HELP) };
+            Manager::build(*config)?.checking_types(check_types).run(stop).await?;
         }
         Role::Scheduler => {
             use fairlead_scheduler::config::{Request, parse};

@@ -65,19 +65,19 @@ impl Member {
         let (abort, mut aborted) = mpsc::channel(1);
         let abort_log = abort.clone();
         let seams = Seams {
-            disk: Arc::new(move |directory, _| {
+            disk: Some(Arc::new(move |directory, _| {
                 // An empty directory would mean that the log is lost.
                 std::fs::write(directory.join("IN-MEMORY"), "")?;
                 Ok(Arc::new(disk.clone()) as Arc<dyn Disk>)
-            }),
-            engine: Arc::new(move |directory| {
+            })),
+            engine: Some(Arc::new(move |directory| {
                 let mut engines = engines.lock().unwrap_or_else(PoisonError::into_inner);
                 engines.retain(|directory, _| directory.exists());
                 let failed = |error: std::io::Error| engine::Error::Io { operation: "open", reason: error.to_string() };
                 std::fs::create_dir_all(directory).map_err(failed)?;
                 let engine = engines.entry(directory.to_owned()).or_insert_with(|| Arc::new(MemEngine::new()));
                 Ok(Arc::clone(engine) as Arc<dyn Engine>)
-            }),
+            })),
             log: log::Config {
                 drive: log::Drive::Task,
                 fatal: Arc::new(move |error| drop(abort_log.try_send(chain(error)))),
@@ -87,7 +87,7 @@ impl Member {
             ..Seams::real()
         };
         async move {
-            let run = async { Store::build_on(config, seams).await?.run(stop).await };
+            let run = async { Store::build(config, seams).await?.run(stop).await };
             tokio::select! {
                 result = run => result.map_err(|error| chain(&error)),
                 Some(reason) = aborted.recv() => Err(reason),

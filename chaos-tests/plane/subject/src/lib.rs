@@ -36,7 +36,6 @@ pub use workload::fuzz;
 
 /// Why a subject could not be tested.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The workload or the choice of perturbations is wrong.
     #[error("{0}")]

@@ -40,9 +40,8 @@ pub struct Settings {
     pub jobs: usize,
 }
 
-/// How [`Session::run_with`] proceeds.
+/// How [`Session::run`] proceeds.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct RunOptions {
     /// Whether to stop after the first perturbation, in their order, that fails.
     pub fail_fast: bool,
@@ -200,15 +199,10 @@ impl Session {
         chosen.iter().map(|perturbation| self.cost(perturbation)).sum::<Duration>() / jobs as u32
     }
 
-    /// Tries each perturbation, and reports the outcomes in order.
-    pub async fn run(&self, chosen: &[&Perturbation], mut report: impl FnMut(&Perturbation, &Outcome)) -> Summary {
-        self.run_with(chosen, &RunOptions::default(), |it, outcome, _| report(it, outcome)).await.summary()
-    }
-
     /// Tries the perturbations, and passes each outcome to `progress`, in order, with an estimate of the time left.
     ///
     /// The report in [`Settings::out`] is kept current as far as it can be written; [`Report::write`] says if it cannot.
-    pub async fn run_with(
+    pub async fn run(
         &self,
         chosen: &[&Perturbation],
         options: &RunOptions,

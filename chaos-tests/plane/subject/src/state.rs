@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use fairlead_api::object::Object;
-use fairlead_client::etcd::mvccpb::event::EventType;
-use fairlead_client::etcd::{Client, Update, kv};
+use fairlead_etcd_client::mvccpb::event::EventType;
+use fairlead_etcd_client::{Client, Update, kv};
 use fairlead_plane_history::Key;
 use fairlead_typed::metadata;
 use tokio::time::Instant;

@@ -23,7 +23,6 @@ const TICK: Duration = Duration::from_millis(10);
 
 /// The outcomes of a flood's writes.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Flooded {
     /// Writes that were sent.
     pub sent: u64,

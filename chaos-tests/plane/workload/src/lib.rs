@@ -35,11 +35,10 @@ pub use widgets::WIDGET_FIELDS;
 pub const NAMESPACE: &str = "chaos";
 
 /// The namespace of probes, electors and the garbage workload.
-pub const ASIDE: &str = "chaos-aside";
+pub(crate) const ASIDE: &str = "chaos-aside";
 
 /// Why workloads cannot run.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// A workload is outside its limits, or the context does not fit it.
     #[error("invalid workload: {0}")]

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use fairlead_client::rest::{Config, Login};
-use fairlead_client::tls::{Identity, Trust, client_config};
+use fairlead_tls::client::{Identity, Trust, client_config};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpSocket;
 use tokio_rustls::TlsConnector;

@@ -48,7 +48,6 @@ pub struct Context {
 
 /// What differs from a run of small ConfigMaps on a cluster of the suite's own.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Environment {
     /// Whether the nodes run real containers.
     pub has_containers: bool,
@@ -62,7 +61,6 @@ pub struct Environment {
 
 /// The objects of writers, listers, watchers and informers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Objects {
     /// ConfigMaps of a few hundred bytes.
     #[default]
@@ -114,21 +112,7 @@ impl Running {
     ///
     /// # Errors
     /// If a workload is invalid, a client has no configuration, or its first step still fails after 30 s.
-    pub async fn start(workloads: &[Workload], context: Context) -> Result<Running, Error> {
-        Running::start_in(workloads, context, &Environment::default()).await
-    }
-
-    /// The same for nodes with real containers and [`crate::IMAGE`]. Their pods never finish, so Jobs do not either.
-    pub async fn start_on_containers(workloads: &[Workload], context: Context) -> Result<Running, Error> {
-        Running::start_in(workloads, context, &Environment { has_containers: true, ..Environment::default() }).await
-    }
-
-    /// Like [`Running::start`], with other objects, namespaces or connections.
-    pub async fn start_in(
-        workloads: &[Workload],
-        context: Context,
-        environment: &Environment,
-    ) -> Result<Running, Error> {
+    pub async fn start(workloads: &[Workload], context: Context, environment: &Environment) -> Result<Running, Error> {
         Running::start_with(workloads, context, environment, &|config, options| Client::new(config.clone(), options))
             .await
     }

@@ -20,7 +20,7 @@ use super::ports::Port;
 use super::relay::Relay;
 use super::supervised::{State, Supervised};
 use super::{Certificates, Error, Target};
-use crate::cluster::proxy::{LinkState, Links, OUTSIDE, Proxy, Roster};
+use crate::cluster::proxy::{LinkState, Links, Proxy, Roster};
 
 /// How long a member may take to obey SIGTERM in [`Cluster::shutdown`] before it is killed.
 const SHUTDOWN_WITHIN: Duration = Duration::from_secs(3);
@@ -267,16 +267,6 @@ impl Cluster {
         Ok(())
     }
 
-    /// Lets nothing from `from` reach `to`; the way back stays open.
-    ///
-    /// # Errors
-    /// When a name is unknown.
-    pub fn partition_one_way(&self, from: &str, to: &str) -> Result<(), Error> {
-        let (from, to) = (self.member(from)?, self.member(to)?);
-        self.links.set(from.name(), to.name(), LinkState::Hold);
-        Ok(())
-    }
-
     /// Lets nothing from any peer reach `name`: it speaks, and hears nothing.
     ///
     /// # Errors
@@ -294,28 +284,6 @@ impl Cluster {
     pub fn mute(&self, name: &str) -> Result<(), Error> {
         self.member(name)?;
         self.cut(|from, _| from == name);
-        Ok(())
-    }
-
-    /// Each member keeps links to just enough neighbours for a majority, so that no two see the same one (five members or more).
-    pub fn partition_ring(&self) {
-        let members = self.members.len();
-        let reach = members / 4 + usize::from(members % 4 >= 2);
-        let place = |name: &str| self.members.iter().position(|member| member.name() == name).unwrap_or(0);
-        self.cut(|from, to| {
-            let distance = place(from).abs_diff(place(to));
-            distance.min(members - distance) > reach
-        });
-    }
-
-    /// Cuts a member off from clients that come through its client proxy.
-    ///
-    /// # Errors
-    /// When the name is unknown.
-    pub fn cut_clients(&self, name: &str) -> Result<(), Error> {
-        self.member(name)?;
-        self.links.set(OUTSIDE, name, LinkState::Hold);
-        self.links.set(name, OUTSIDE, LinkState::Hold);
         Ok(())
     }
 

@@ -78,7 +78,7 @@ impl Disks {
     }
 
     /// Where a member's disk is mounted, in the members' eyes.
-    pub fn mount_point(&self, name: &str) -> PathBuf {
+    pub(crate) fn mount_point(&self, name: &str) -> PathBuf {
         self.dir.join(format!("{name}.disk"))
     }
 
@@ -150,7 +150,7 @@ impl Disks {
     ///
     /// # Errors
     /// When `df` cannot tell.
-    pub fn free_kib(&self, name: &str) -> Result<u64, Error> {
+    pub(crate) fn free_kib(&self, name: &str) -> Result<u64, Error> {
         let said = self.run(&["df", "--output=avail", "--block-size=1K", &text(&self.mount_point(name))])?;
         let free = said.lines().nth(1).and_then(|line| line.trim().parse().ok());
         free.ok_or_else(|| Error::Disk { what: format!("df of {name}"), said })

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 /// A failed operation on a cluster or a member.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// No executable where one was looked for.
     #[error("{program} was not found; searched {}; set {variable} to its path", looked.join(", "))]
@@ -128,7 +127,6 @@ pub enum Error {
     },
     /// The members' network namespaces could not be created.
     #[error("cannot create the members' network: {cause}; firewall faults need root, unshare, nsenter, ip and nft")]
-    #[non_exhaustive]
     Network {
         /// The step that failed, and its message.
         cause: String,

@@ -232,14 +232,14 @@ impl Links {
     }
 
     /// Whether another fault does something worse to every link that this one acts on, so that this one cannot have an effect.
-    pub fn is_masked(&self, fault: u64) -> bool {
+    pub(crate) fn is_masked(&self, fault: u64) -> bool {
         let links = self.by_ends.lock().unwrap_or_else(PoisonError::into_inner);
         let mut on = links.values().filter_map(|link| Some((link, link.imposed.get(&fault)?))).peekable();
         on.peek().is_some() && on.all(|(link, own)| link.state.borrow().severity() > own.severity())
     }
 
     /// Whether none of the others hears this member.
-    pub fn is_cut_off(&self, member: &str, others: &[String]) -> bool {
+    pub(crate) fn is_cut_off(&self, member: &str, others: &[String]) -> bool {
         others.iter().filter(|other| *other != member).all(|other| !self.get(member, other).is_open())
     }
 

@@ -169,7 +169,7 @@ impl Member {
         let (config, shutdown) = (self.config.clone(), CancellationToken::new());
         let stop = shutdown.clone();
         drop(runtime.spawn(async move {
-            let run = async { Store::build_on(config, seams).await?.run(stop).await };
+            let run = async { Store::build(config, seams).await?.run(stop).await };
             tell(
                 run.await.map_or_else(
                     |error| format!("{:#}", anyhow::Error::from(error)),

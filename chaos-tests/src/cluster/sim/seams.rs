@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use fairlead_store::Seams;
 use fairlead_store::base::net::Network;
+use fairlead_store::storage::log::OpenDisk;
 use fairlead_store::storage::log::{self, Disk, MemDisk};
-use fairlead_store::{OpenDisk, Seams};
 use rand::rngs::StdRng;
 
 use super::power::{Engines, Plug};
@@ -29,8 +30,8 @@ pub(crate) fn seams(matter: Matter, rng: StdRng, network: Network, log: log::Con
     });
     let of_log = Arc::clone(&tell);
     Seams {
-        disk: open,
-        engine: Arc::new(move |folder| engines.open(folder, &plug)),
+        disk: Some(open),
+        engine: Some(Arc::new(move |folder| engines.open(folder, &plug))),
         rng,
         network,
         log: log::Config { fatal: Arc::new(move |error| of_log(format!("its log: {error}"))), ..log },

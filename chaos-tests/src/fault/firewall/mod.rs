@@ -19,7 +19,6 @@ pub(crate) const PREFERRED_CUT_OFF: &str = "F-47";
 /// A fault made of nftables rules. Not in simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-#[non_exhaustive]
 pub enum Firewall {
     /// A rule on one direction of the link between a follower and the leader.
     Link {
@@ -37,7 +36,6 @@ pub enum Firewall {
 /// What a firewall does to a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum FirewallAction {
     /// Discards it silently.
     Drop,

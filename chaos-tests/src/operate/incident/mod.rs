@@ -1,4 +1,4 @@
-//! The scripts of [`Incident`]s.
+//! The scripts of the incidents.
 //!
 //! A script records [`Deadline`]s and sends requests until they are met or over. It fails only if it cannot go on; the
 //! checkers decide what is a violation.
@@ -27,7 +27,7 @@ use super::Operator;
 use super::call::{RETRY_AFTER, note, until_serving};
 use super::members::leader;
 use crate::check::ELECTIONS_MAX;
-use crate::fault::Incident;
+use crate::fault::Spec;
 use crate::history::admin::{self, register};
 use crate::history::incident::{DEADLINE, Deadline, KEYS};
 use crate::history::{Answered, Figures, KeepAlive, Put, Range, Request};
@@ -73,13 +73,11 @@ pub(super) async fn play(
     operator: &Operator,
     hosts: &dyn Hosts,
     fault: u64,
-    incident: Incident,
+    incident: &Spec,
     time: Duration,
 ) -> Result<Figures> {
-    let delay = match incident {
-        Incident::SlowSyncs { delay_ms, .. } | Incident::RollingRenewals { delay_ms, .. } => {
-            Duration::from_millis(delay_ms)
-        }
+    let delay = match *incident {
+        Spec::SlowSyncs { delay_ms, .. } | Spec::RollingRenewals { delay_ms, .. } => Duration::from_millis(delay_ms),
         _ => Duration::ZERO,
     };
     let script = Script {
@@ -93,18 +91,19 @@ pub(super) async fn play(
         request_timeout: REQUEST_TIMEOUT + delay * SYNCS_PER_REQUEST,
         puts: AtomicU64::new(0),
     };
-    match incident {
-        Incident::DamagedFile { file, damage } => damage::play(&script, file, damage).await,
-        Incident::Rollback => rollback::play(&script).await,
-        Incident::HiddenRollback => rollback::hidden(&script).await,
-        Incident::Dialling { leader, inbound } => majority::dialling(&script, leader, inbound).await,
-        Incident::SlowSyncs { restart, .. } => majority::slow_syncs(&script, delay, restart).await,
-        Incident::SlowSnapshot => snapshot::play(&script).await,
-        Incident::StaggeredStart => lone_start::staggered(&script).await,
-        Incident::IsolatedStart => lone_start::isolated(&script).await,
-        Incident::Sick { victims, sickness } => sick::play(&script, victims, sickness).await,
-        Incident::RollingRenewals { leases, .. } => rolling::play(&script, leases, delay).await,
-        Incident::Standby => standby::play(&script).await,
+    match *incident {
+        Spec::DamagedFile { file, damage } => damage::play(&script, file, damage).await,
+        Spec::Rollback => rollback::play(&script).await,
+        Spec::HiddenRollback => rollback::hidden(&script).await,
+        Spec::Dialling { leader, inbound } => majority::dialling(&script, leader, inbound).await,
+        Spec::SlowSyncs { restart, .. } => majority::slow_syncs(&script, delay, restart).await,
+        Spec::SlowSnapshot => snapshot::play(&script).await,
+        Spec::StaggeredStart => lone_start::staggered(&script).await,
+        Spec::IsolatedStart => lone_start::isolated(&script).await,
+        Spec::Sick { victims, sickness } => sick::play(&script, victims, sickness).await,
+        Spec::RollingRenewals { leases, .. } => rolling::play(&script, leases, delay).await,
+        Spec::Standby => standby::play(&script).await,
+        _ => anyhow::bail!("it is no incident"),
     }
 }
 

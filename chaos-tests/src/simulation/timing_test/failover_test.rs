@@ -95,7 +95,7 @@ impl Cluster {
 
     fn restart_with_priority(&mut self, host: Host, priority: u32) {
         self.stage.take_down(host, false);
-        self.stage.member(host).options.cluster.leader_priority = priority;
+        self.stage.member(host).config.cluster.leader_priority = priority;
         self.stage.bring_up(host).unwrap();
     }
 }
@@ -105,8 +105,8 @@ pub(super) fn holds_unless(bug: &str, configure: fn(&mut Config), holds: fn(&mut
     simulate_with(configure, &|cluster| assert!(holds(cluster), "the store behaves like {bug}"));
     #[cfg(feature = "planted")]
     simulate_with(configure, &|cluster| {
-        use fairlead_store::base::planted::{AnyBug, any_on_this_thread};
-        any_on_this_thread(Some(AnyBug::all().find(|(name, _)| *name == bug).expect("the bug exists").1));
+        use fairlead_store::base::planted::{Bug, on_this_thread};
+        on_this_thread(Some(Bug::ALL.iter().copied().find(|(name, _)| *name == bug).expect("the bug exists").1));
         assert!(!holds(cluster), "{bug} is not found");
     });
 }
@@ -147,7 +147,7 @@ fn no_put_at_a_follower_fails_when_the_leader_falls_silent() {
         simulate(|cluster| {
             let (mut load, followers) = (Load::default(), cluster.followers.clone());
             load.run(cluster, &followers, HEARTBEAT);
-            let fault = cluster.inject(blow, cluster.leader);
+            let fault = cluster.inject(blow.clone(), cluster.leader);
             load.run(cluster, &followers, ELECTION_TIMEOUT + 2 * HEARTBEAT);
             fault.undo(&mut cluster.stage).unwrap();
             load.run(cluster, &followers, 2 * HEARTBEAT);

@@ -114,10 +114,10 @@ fn log_stays_within_its_limit_although_a_follower_has_stopped_reading() {
 #[cfg(feature = "planted")]
 #[test]
 fn former_leader_whose_core_stands_still_is_unready_and_exits() {
-    use fairlead_store::base::planted::{NamedBug, any_on_this_thread};
+    use fairlead_store::base::planted::{Bug, on_this_thread};
     const UNREADY_AFTER: u64 = 5 * ELECTION_TIMEOUT;
     simulate_with(short_log, &|cluster| {
-        any_on_this_thread(Some(NamedBug::AppendsAtPeersPace.into()));
+        on_this_thread(Some(Bug::AppendsAtPeersPace));
         let (old, new) = cluster.move_leader_past_a_hung_follower();
         let endings = [old, new, cluster.followers[0]].map(|host| cluster.stage.member(host).ending());
         cluster.wait(UNREADY_AFTER);
@@ -161,7 +161,7 @@ fn next_leaders_snapshot_replaces_that_of_a_leader_that_has_fallen_silent() {
     for blow in [Blow::PowerCut, Blow::Pause] {
         simulate_with(short_log, &|cluster| {
             cluster.begin_a_snapshot();
-            cluster.inject(blow, cluster.leader);
+            cluster.inject(blow.clone(), cluster.leader);
             let pause = cluster.longest_pause(cluster.followers[1], 3 * ELECTION_TIMEOUT);
             assert!(pause <= LEADER_LEASE + CAMPAIGN_DELAY_MAX + HEARTBEAT, "{blow:?}: puts paused for {pause} ms");
         });

@@ -60,7 +60,7 @@ fn write_through(cluster: &mut Cluster, blow: Blow, duration: u64) -> Vec<Write>
         }
     };
     burst(cluster);
-    let fault = cluster.inject(blow, leader);
+    let fault = cluster.inject(blow.clone(), leader);
     burst(cluster);
     cluster.stage.steps(duration).unwrap();
     fault.undo(&mut cluster.stage).unwrap();
@@ -89,7 +89,7 @@ fn writes_with_request_ids_survive_three_kills_of_the_leader() {
 fn writes_with_request_ids_apply_once_when_their_first_attempt_is_late() {
     simulate(|cluster| {
         for (blow, duration) in [(Blow::Pause, FAULT), (Blow::Reset, 0), (Blow::Partition, FAULT)] {
-            for write in write_through(cluster, blow, duration) {
+            for write in write_through(cluster, blow.clone(), duration) {
                 assert!(write.is_sound(), "{blow:?}: {write:?}");
             }
         }
@@ -99,9 +99,9 @@ fn writes_with_request_ids_apply_once_when_their_first_attempt_is_late() {
 #[cfg(feature = "planted")]
 #[test]
 fn a_store_that_forgets_request_ids_applies_a_write_twice() {
-    use fairlead_store::base::planted::{NamedBug, any_on_this_thread};
+    use fairlead_store::base::planted::{Bug, on_this_thread};
     simulate(|cluster| {
-        any_on_this_thread(Some(NamedBug::RequestIdForgotten.into()));
+        on_this_thread(Some(Bug::RequestIdForgotten));
         // Not every kill falls between a write's replication and its response.
         let mut writes = (0..12).flat_map(|_| write_through(cluster, Blow::Kill, ELECTION_TIMEOUT / 2));
         assert!(writes.any(|write| write.stored.is_some_and(|(version, _)| version > 1)));

@@ -75,7 +75,7 @@ fn require_leader(mut request: Request<Body>) -> Request<Body> {
 }
 
 /// As a gRPC channel reports a refused connection.
-fn as_connect_error(error: fairlead_store::raft::Failure) -> fairlead_store::raft::Failure {
+fn as_connect_error(error: fairlead_store::base::net::fabric::Failure) -> fairlead_store::base::net::fabric::Failure {
     let is_refused = error.downcast_ref().is_some_and(|it: &io::Error| it.kind() == io::ErrorKind::ConnectionRefused);
     if is_refused { tonic::ConnectError(error).into() } else { error }
 }
@@ -123,9 +123,9 @@ fn handover_with_slow_syncs_fails_no_read_at_the_other_members() {
 #[cfg(feature = "planted")]
 #[test]
 fn stop_without_drain_fails_requests() {
-    use fairlead_store::base::planted::{NamedBug, any_on_this_thread};
+    use fairlead_store::base::planted::{Bug, on_this_thread};
     simulate(|cluster| {
-        any_on_this_thread(Some(NamedBug::StopWithoutDrain.into()));
+        on_this_thread(Some(Bug::StopWithoutDrain));
         assert_ne!(rolling_restart(cluster), [""; 0]);
     });
 }

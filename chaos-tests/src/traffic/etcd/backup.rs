@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use fairlead_etcd_client::{Channel, ConnectOptions, Error};
 use fairlead_proto::etcd::etcdserverpb as pb;
-use fairlead_store::state::snapshot_file;
+use fairlead_store::offline::backup::either_form;
 use pb::kv_client::KvClient;
 use pb::lease_client::LeaseClient;
 use pb::maintenance_client::MaintenanceClient;
@@ -59,7 +59,7 @@ impl Saved {
 
     /// The revision that a member restored from this backup has to serve. A restore reports an unreadable file.
     pub(crate) fn revision(&self) -> i64 {
-        let header = snapshot_file::read_header(&self.file);
+        let header = either_form::read_header(&self.file);
         header.map_or(0, |header| header.revision).max(self.at_least)
     }
 }

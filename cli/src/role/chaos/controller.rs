@@ -144,7 +144,7 @@ async fn test(args: &Args, settings: Settings, replay: &str) -> Result<u8, Error
             shown = Instant::now();
         }
     };
-    let report = session.run_with(&chosen, &options, progress).await;
+    let report = session.run(&chosen, &options, progress).await;
     let Summary { passed, failed, inconclusive } = report.summary();
     let untried = if done < chosen.len() { format!(", {} not tried", chosen.len() - done) } else { String::new() };
     println!("{passed} passed, {failed} failed, {inconclusive} inconclusive{untried}");

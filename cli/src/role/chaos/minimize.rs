@@ -20,7 +20,7 @@ enum Found {
 }
 
 pub(super) fn run(args: &Args) -> anyhow::Result<u8> {
-    let violation = |path: &Path| match plane::is_plane_history(path) {
+    let violation = |path: &Path| match fairlead_chaos_tests::history::is_plane_history(path) {
         true => Ok(violated(args, path)?.map(Found::Plane)),
         false => Ok(minimize::violation(args, path)?.map(Found::Store)),
     };

@@ -13,7 +13,8 @@ mod sweep;
 
 use std::process::ExitCode;
 
-use fairlead_plane_run::{Error, is_plane_history};
+use fairlead_chaos_tests::history::is_plane_history;
+use fairlead_plane_run::Error;
 use fairlead_store_cli::chaos::{self as store, PRECONDITION, STATUSES};
 
 /// Injects faults into a cluster under load, records a history of client operations, and checks it.

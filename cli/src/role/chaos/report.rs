@@ -4,9 +4,10 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+use fairlead_chaos_tests::history::is_plane_history;
 use fairlead_chaos_tests::report::{self, Files, Summary};
 use fairlead_chaos_tests::run::Verdict;
-use fairlead_plane_run::{IndexRow, is_plane_history, write_report};
+use fairlead_plane_run::{IndexRow, write_report};
 use fairlead_plane_subject::Report;
 use fairlead_store_cli::chaos::report::{Args, histories, rows};
 use fairlead_store_cli::chaos::{Usage, say, status};

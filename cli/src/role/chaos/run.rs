@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use fairlead_chaos_tests::history::is_plane_history;
+use fairlead_plane_run::Target;
 use fairlead_plane_run::scenario::{ENDURANCE, SMOKE};
-use fairlead_plane_run::{Target, is_plane_history};
 use fairlead_store_cli::chaos::play::until_interrupted;
 use fairlead_store_cli::chaos::report::write_index;
 use fairlead_store_cli::chaos::run::{self as store, OURS, ReplayArgs};

@@ -30,7 +30,7 @@ pub(super) fn run(settings: &Settings) -> anyhow::Result<u8> {
     settings.validate().map_err(Usage)?;
     let (interrupt, begun) = (CancellationToken::new(), Instant::now());
     let work = async {
-        let (ran, table) = fairlead_chaos_tests::external::run_with_table(settings, &interrupt).await?;
+        let (ran, table) = fairlead_chaos_tests::external::run(settings, &interrupt).await?;
         print(&mut io::stdout().lock(), &ran, &table, begun.elapsed()).unwrap_or_default();
         Ok(ran.verdict())
     };

@@ -5,11 +5,11 @@ mod rig;
 use std::time::Duration;
 
 use fairlead_api::body::Form;
-use fairlead_plane_history::{Event, Item, Key, List, Version};
+use fairlead_plane_history::{Event, Item, Key, List, Verb, Version};
 use http_body_util::BodyExt as _;
 
 use self::rig::{MAPS, Rig, config_map, encoded, read};
-use crate::{Action, Failure, Rule, Verb};
+use crate::{Action, Failure, Rule};
 
 const FORMS: [Form; 2] = [Form::Json, Form::Protobuf];
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use fairlead_api::body::{self, Form};
-use fairlead_client::tls::{Trust, client_config};
 use fairlead_http::server::{Handler, Server};
 use fairlead_http::{Body, client, tls};
 use fairlead_plane_history::{Event, Header, History, Recorder, WatchStep};
+use fairlead_tls::client::{Identity, Trust, client_config};
 use fairlead_tls::{Certificate, ClientVerifier, PrivateKey, pem};
 use http::{Request, Response};
 use http_body_util::combinators::BoxBody;
@@ -22,7 +22,7 @@ use tokio::sync::{Mutex as AsyncMutex, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::frames::{self, Frames};
-use crate::{EventType, Identity, Listener, Proxy, decode, record};
+use crate::{EventType, Listener, Proxy, decode, record};
 
 pub(super) const MAPS: &str = "/api/v1/namespaces/a/configmaps";
 

@@ -19,8 +19,7 @@ impl Cluster {
         if !apiservers[0].flags.iter().any(|flag| flag.starts_with("--journal-dir")) {
             return Ok(None);
         }
-        let mut journal = ChangeJournal::default();
-        journal.at = self.recorder().now();
+        let mut journal = ChangeJournal { at: self.recorder().now(), ..ChangeJournal::default() };
         let origin = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos() as u64 - journal.at;
         let time = |micros: u64| micros.saturating_mul(1_000).saturating_sub(origin);
         for resource in ["", "leases.coordination.k8s.io", "events"] {

@@ -46,7 +46,7 @@ impl Journals {
     }
 
     /// While this file exists, every call of the node's runtime waits.
-    pub fn hang_switch(&self, node: &str) -> PathBuf {
+    pub(crate) fn hang_switch(&self, node: &str) -> PathBuf {
         self.directory.join(format!("{node}.hang"))
     }
 

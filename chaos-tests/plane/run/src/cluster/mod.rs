@@ -29,9 +29,9 @@ use std::time::Duration;
 use fairlead_chaos_tests::cluster::process::{self, Supervised};
 use fairlead_chaos_tests::run::Host;
 use fairlead_client::rest::{self, Source};
-use fairlead_client::tls::Identity;
 use fairlead_plane_history::{Event, Header, Key, Object, Phase, Process, ProcessInfo, ProcessStep, Role};
 use fairlead_plane_proxy::{Listener, Proxy};
+use fairlead_tls::client::Identity;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -299,7 +299,7 @@ impl Cluster {
     }
 
     /// A client of the store's members, which bypasses the links that faults cut.
-    pub fn store_client(&self) -> &fairlead_client::etcd::Client {
+    pub fn store_client(&self) -> &fairlead_etcd_client::Client {
         &self.observer.client
     }
 

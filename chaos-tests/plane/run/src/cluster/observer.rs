@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use fairlead_client::etcd::mvccpb::event::EventType;
-use fairlead_client::etcd::{Client, Options, Update, kv, mvccpb};
+use fairlead_etcd_client::mvccpb::event::EventType;
+use fairlead_etcd_client::{Client, Options, Update, kv, mvccpb};
 use fairlead_plane_history::{Change, Event, Key, Object, Restore};
 use fairlead_plane_proxy::{decode, digest, stored_content};
 use fairlead_plane_workload::FLOOD_KEYS;

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fairlead_assembly::PairFiles;
-use fairlead_client::tls::Identity;
 use fairlead_pki::{Authority, Credentials, DAY, Subject, files};
+use fairlead_tls::client::Identity;
 
 use crate::Error;
 use crate::error::During as _;

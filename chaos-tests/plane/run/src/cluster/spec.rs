@@ -3,16 +3,15 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use fairlead_client::tls::Identity;
 use fairlead_plane_history::{Election, Key, ProcessInfo, Role, resource_name};
 use fairlead_plane_proxy::Proxy;
+use fairlead_tls::client::Identity;
 
 use super::{Layout, Pki, Timing, flags, listen, process_name};
 use crate::Error;
 use crate::target::Kind;
 
 /// A process that is ready to be started, for real or in the simulation.
-#[non_exhaustive]
 pub struct ProcessSpec {
     /// The name of the process, in the history and as a client of the proxy.
     pub name: String,

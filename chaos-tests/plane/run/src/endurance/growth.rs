@@ -27,7 +27,6 @@ pub(super) struct Sample {
 
 /// How one resource of one process has developed.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Trend {
     /// Violated if it grew; inconclusive with too few samples.
     pub verdict: Verdict,

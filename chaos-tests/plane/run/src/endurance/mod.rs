@@ -39,7 +39,6 @@ const REST: Duration = Duration::from_secs(60);
 
 /// The totals of an endurance run.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Endured {
     /// The number of rounds with each verdict.
     pub rounds: BTreeMap<Verdict, u64>,

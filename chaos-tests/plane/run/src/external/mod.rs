@@ -126,7 +126,7 @@ async fn load(context: &Context, probes: &Probes, workloads: &[Workload]) -> Res
     let clients =
         workload::Context { recorder: recorder.clone(), seed: schedule.seed, nodes: Vec::new(), configs: [].into() };
     recorder.record(Phase::Faults);
-    let mut running = match stop.run_until_cancelled(Running::start_in(workloads, clients, &environment)).await {
+    let mut running = match stop.run_until_cancelled(Running::start(workloads, clients, &environment)).await {
         Some(Ok(running)) => running,
         unstarted => {
             recorder.record(Phase::Final);

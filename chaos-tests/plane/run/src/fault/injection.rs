@@ -17,7 +17,6 @@ use crate::{Error, Step, Who};
 pub const EFFECT_WITHIN: Duration = Duration::from_secs(30);
 
 /// A step that is being carried out.
-#[non_exhaustive]
 pub struct Injection<'a> {
     /// The step of the plan.
     pub step: &'a Step,

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use fairlead_chaos_tests::fault::Spec;
 use fairlead_chaos_tests::nemesis::Role;
-use fairlead_plane_history::Limits;
-use fairlead_plane_proxy::{Action, Failure, Rule, Verb};
+use fairlead_plane_history::{Limits, Verb};
+use fairlead_plane_proxy::{Action, Failure, Rule};
 use fairlead_plane_workload::{Electing, Informing, Kind, Workload};
 
 use crate::{Fault, Layout, Plan, Step, Who};

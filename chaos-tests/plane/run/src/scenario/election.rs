@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use fairlead_plane_proxy::{Action, Rule, Verb};
+use fairlead_plane_history::Verb;
+use fairlead_plane_proxy::{Action, Rule};
 use fairlead_plane_workload::{Electing, Kind, Workload};
 
 use super::build::{

@@ -2,7 +2,8 @@
 
 use fairlead_chaos_tests::fault::Spec;
 use fairlead_chaos_tests::nemesis::Role;
-use fairlead_plane_proxy::{Action, EventType, Failure, Rule, Verb};
+use fairlead_plane_history::Verb;
+use fairlead_plane_proxy::{Action, EventType, Failure, Rule};
 use fairlead_plane_workload::{Kind, Workload};
 
 use super::build::{apiservers, fail, informer, list_watch, partition, plan, proxy, store, withhold};

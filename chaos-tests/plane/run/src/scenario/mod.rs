@@ -18,7 +18,6 @@ use std::time::Duration;
 use fairlead_plane_workload::Objects;
 
 pub use endurance::ENDURANCE;
-pub use fairlead_chaos_tests::scenario::ALIASES as STORE_NAMES;
 pub(crate) use matrix::{balancing, default_timing};
 pub use random::add_false_deaths;
 pub use table::{ALL, PROFILES};

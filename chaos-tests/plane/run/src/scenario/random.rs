@@ -7,7 +7,8 @@ use std::time::Duration;
 use fairlead_chaos_tests::fault::Spec;
 use fairlead_chaos_tests::model::random::Random;
 use fairlead_chaos_tests::nemesis::Role;
-use fairlead_plane_proxy::{Action, Failure, Rule, Verb};
+use fairlead_plane_history::Verb;
+use fairlead_plane_proxy::{Action, Failure, Rule};
 use fairlead_plane_workload::{Informing, Kind, Watched, Workload};
 
 use super::build::{

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use fairlead_chaos_tests::scenario as store;
+use fairlead_chaos_tests::scenario::ALIASES;
 use fairlead_plane_workload::{Workload, client_names};
 
 use super::*;
@@ -28,11 +29,11 @@ fn the_catalogue_the_rules_and_the_profiles_have_scenarios() {
 #[test]
 fn no_name_is_used_twice_in_either_suite() {
     let mut names: Vec<&str> = ALL.iter().flat_map(Scenario::names).collect();
-    names.extend(PROFILES.iter().map(|profile| profile.name).chain(STORE_NAMES.iter().map(|(name, _)| *name)));
+    names.extend(PROFILES.iter().map(|profile| profile.name).chain(ALIASES.iter().map(|(name, _)| *name)));
     names.extend(store::ALL.iter().map(|scenario| scenario.name).chain(store::PROFILES.iter().map(|it| it.name)));
     let mut seen = BTreeSet::new();
     assert_eq!(names.into_iter().find(|name| !seen.insert(name.to_lowercase())), None);
-    let named: Vec<&str> = STORE_NAMES.iter().map(|(_, id)| *id).collect();
+    let named: Vec<&str> = ALIASES.iter().map(|(_, id)| *id).collect();
     assert_eq!(named, store::ALL.iter().map(|it| it.name).filter(|name| name.starts_with("S-")).collect::<Vec<_>>());
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::bail;
 use fairlead_chaos_tests::fault::Spec;
 use fairlead_chaos_tests::nemesis::Role as Which;
-use fairlead_client::etcd::pb::CompactionRequest;
+use fairlead_etcd_client::pb::CompactionRequest;
 use fairlead_plane_history::Role;
 use fairlead_plane_os::Impairment;
 use futures::future::join_all;

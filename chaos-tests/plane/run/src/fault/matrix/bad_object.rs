@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use fairlead_client::etcd::kv;
 use fairlead_client::rest::{DeleteOptions, Resource, WatchOptions};
+use fairlead_etcd_client::kv;
 use fairlead_plane_history::{WATCH_PROBE, WIDGETS};
 use fairlead_plane_workload::WIDGET_FIELDS;
 use tokio::time::timeout;

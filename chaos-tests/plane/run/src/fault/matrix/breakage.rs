@@ -10,7 +10,7 @@ use futures::future::try_join_all;
 
 use crate::cluster::{BALANCER, status_field};
 use crate::error::During as _;
-use crate::fault::{Active, conversion, no_effect};
+use crate::fault::{Active, conversion};
 use crate::{Component, Error};
 
 /// A cell that is in force.
@@ -37,7 +37,6 @@ impl<'a> Breakage<'a> {
             Part::Apiserver => breakage.break_apiserver().await?,
             Part::Balancer => breakage.break_balancer().await?,
             Part::Webhook => breakage.break_webhook()?,
-            _ => return Err(no_effect(format!("{cell} cannot be injected"))),
         }
         breakage.earlier = breakage.counted();
         Ok(breakage)
