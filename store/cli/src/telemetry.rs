@@ -16,7 +16,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use anyhow::Context as _;
 use tracing::field::{Field, Visit};
@@ -369,7 +369,10 @@ mod tests {
             (1_709_251_199, "2024-02-29T23:59:59.000001Z"),
             (4_102_444_800, "2100-01-01T00:00:00.000001Z"),
         ] {
-            assert_eq!(timestamp(UNIX_EPOCH + Duration::from_secs(seconds) + Duration::from_micros(1)), date);
+            assert_eq!(
+                timestamp(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds) + Duration::from_micros(1)),
+                date
+            );
         }
     }
 

@@ -143,7 +143,7 @@ impl Failpoints {
     ///
     /// # Errors
     /// [`Error::Unknown`], [`Error::Disabled`].
-    pub fn disarm(&self, name: &str) -> Result<(), Error> {
+    pub(crate) fn disarm(&self, name: &str) -> Result<(), Error> {
         let name = known(name)?;
         self.lock().remove(name).ok_or(Error::Disabled)?;
         fail::remove(name);
@@ -155,7 +155,7 @@ impl Failpoints {
     ///
     /// # Errors
     /// [`Error::Unknown`], [`Error::Disabled`].
-    pub fn terms(&self, name: &str) -> Result<String, Error> {
+    pub(crate) fn terms(&self, name: &str) -> Result<String, Error> {
         self.lock().get(known(name)?).cloned().ok_or(Error::Disabled)
     }
 

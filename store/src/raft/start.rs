@@ -365,7 +365,7 @@ impl Running {
     ///
     /// # Errors
     /// [`Error::Raft`].
-    pub async fn go(&self, membership: &Membership) -> Result<(), Error> {
+    pub(crate) async fn go(&self, membership: &Membership) -> Result<(), Error> {
         let raft = &self.handle.replica.raft;
         raft.run();
         let failed = |error: &dyn std::fmt::Display| Error::Raft(error.to_string());

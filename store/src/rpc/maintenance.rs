@@ -19,7 +19,8 @@ use tonic::{Request, Response, Status};
 
 use super::kv::mismatched;
 use super::status::{NO_LEADER, NOT_LEADER};
-use super::{Context, SERVER_VERSION, snapshot_stream};
+use super::{Context, snapshot_stream};
+use crate::base::config::ETCD_VERSION;
 use crate::raft::MemberId;
 use crate::raft::Trace;
 use crate::state::command::{Command, Outcome};
@@ -84,7 +85,7 @@ impl Maintenance for MaintenanceService {
         });
         Ok(Response::new(pb::StatusResponse {
             header: Some(ctx.header(ctx.mvcc.revision())),
-            version: SERVER_VERSION.into(),
+            version: ETCD_VERSION.into(),
             db_size: sizes.total,
             leader: raft.leader.unwrap_or(0),
             raft_index: raft.committed_index,

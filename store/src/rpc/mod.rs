@@ -61,8 +61,5 @@ pub(crate) use server::{kv_shortcut, unknown};
 pub(crate) use snapshot_stream::{Snapshots, StreamBackup};
 pub(crate) use watch::WatchService;
 
-/// The version that the services report: the contract's level.
-pub(crate) const SERVER_VERSION: &str = "3.7.1";
-
 /// The version that the cluster agrees on.
 pub(crate) const CLUSTER_VERSION: &str = "3.7.0";

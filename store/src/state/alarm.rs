@@ -103,19 +103,19 @@ impl Alarms {
 
     /// Whether any member is out of space.
     #[must_use]
-    pub fn no_space(&self) -> bool {
+    pub(crate) fn no_space(&self) -> bool {
         self.shared.no_space.load(Ordering::Acquire)
     }
 
     /// Whether any member has been found to differ from the others.
     #[must_use]
-    pub fn corrupt(&self) -> bool {
+    pub(crate) fn corrupt(&self) -> bool {
         self.shared.corrupt.load(Ordering::Acquire)
     }
 
     /// Whether this one is active.
     #[must_use]
-    pub fn is_active(&self, member: u64, alarm: pb::AlarmType) -> bool {
+    pub(crate) fn is_active(&self, member: u64, alarm: pb::AlarmType) -> bool {
         self.shared.active.read().expect("no holder of the lock panics").contains(&(member, alarm as i32))
     }
 

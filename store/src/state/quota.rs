@@ -55,7 +55,7 @@ impl Quota {
 
     /// Whether a state of `size` bytes has room for `cost` more. What costs nothing always has.
     #[must_use]
-    pub fn admits(self, size: i64, cost: i64) -> bool {
+    pub(crate) fn admits(self, size: i64, cost: i64) -> bool {
         cost == 0 || self.bytes.is_none_or(|bound| size.saturating_add(cost) < bound)
     }
 

@@ -76,7 +76,7 @@ impl Reserve {
 
     /// Whether less than the reserve was free when the device was last asked.
     #[must_use]
-    pub fn low(&self) -> bool {
+    pub(crate) fn low(&self) -> bool {
         *self.shared.low.borrow()
     }
 

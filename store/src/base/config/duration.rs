@@ -1,6 +1,6 @@
 //! Durations as Go writes them (`1h30m`, `250ms`), for flags and files.
 //!
-//! Promises: what `format` writes, `parse` reads back exactly. Does not: negative durations, which no setting has.
+//! Does not: negative durations, which no setting has.
 //! Source: Go `time.ParseDuration`.
 
 use std::time::Duration;
@@ -9,29 +9,6 @@ use std::time::Duration;
 #[must_use]
 pub fn parse(text: &str) -> Option<Duration> {
     fairlead_gocompat::parse_duration(text).ok()
-}
-
-/// Writes a duration so that [`parse`] reads it back: hours, minutes, seconds, then the largest small unit that is exact.
-#[must_use]
-pub fn format(duration: Duration) -> String {
-    if duration.is_zero() {
-        return "0s".into();
-    }
-    let seconds = duration.as_secs();
-    let nanos = duration.subsec_nanos();
-    let mut text = String::new();
-    for (count, unit) in [(seconds / 3_600, "h"), (seconds / 60 % 60, "m"), (seconds % 60, "s")] {
-        if count > 0 {
-            text.push_str(&format!("{count}{unit}"));
-        }
-    }
-    match nanos {
-        0 => {}
-        n if n % 1_000_000 == 0 => text.push_str(&format!("{}ms", n / 1_000_000)),
-        n if n % 1_000 == 0 => text.push_str(&format!("{}us", n / 1_000)),
-        n => text.push_str(&format!("{n}ns")),
-    }
-    text
 }
 
 #[cfg(test)]
@@ -62,12 +39,6 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn what_is_written_reads_back(nanos in 0..i64::MAX) {
-            let duration = Duration::from_nanos(nanos.unsigned_abs());
-            prop_assert_eq!(parse(&format(duration)), Some(duration));
-        }
-
         #[test]
         fn any_text_is_read_or_refused_without_a_panic(text in ".{0,40}") {
             let _ = parse(&text);

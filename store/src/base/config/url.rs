@@ -11,7 +11,7 @@ use super::Invalid;
 
 /// The four schemes etcd knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Scheme {
+pub(crate) enum Scheme {
     /// TCP.
     Http,
     /// TCP with TLS.
@@ -110,12 +110,6 @@ impl Url {
         // etcd sorts by the whole text.
         urls.sort_by_key(ToString::to_string);
         Ok(urls)
-    }
-
-    /// The scheme.
-    #[must_use]
-    pub fn scheme(&self) -> Scheme {
-        self.scheme
     }
 
     /// Whether the connection is wrapped in TLS.

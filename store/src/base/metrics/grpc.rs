@@ -147,7 +147,7 @@ pub struct MethodMetrics {
 impl MethodMetrics {
     /// Calls ended with `code`.
     #[must_use]
-    pub fn handled(&self, code: Code) -> &IntCounter {
+    pub(crate) fn handled(&self, code: Code) -> &IntCounter {
         &self.handled[code as usize]
     }
 }

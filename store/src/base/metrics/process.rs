@@ -27,7 +27,7 @@ families! {
 
 impl Process {
     /// Reads them anew. Blocks for some tens of microseconds.
-    pub fn refresh(&self) {
+    pub(crate) fn refresh(&self) {
         if let Ok(stat) = std::fs::read_to_string("/proc/self/stat") {
             self.set_from_stat(&stat);
         }

@@ -94,7 +94,7 @@ impl Connector {
     /// An endpoint for `url` with pings, windows and no delay set. The scheme in it is always `http`, since TLS is the
     /// connector's business.
     #[must_use]
-    pub fn endpoint(&self, url: &Url) -> Endpoint {
+    pub(crate) fn endpoint(&self, url: &Url) -> Endpoint {
         let authority = if url.is_unix() { "localhost" } else { url.address() };
         let uri = Uri::builder().scheme("http").authority(authority).path_and_query("/").build();
         // An authority that HTTP does not know can only come from an odd host name; it is dialled by `url` all the same.

@@ -438,12 +438,6 @@ impl Replica {
         self.converter.roster.members.values().cloned().map(Into::into).collect()
     }
 
-    /// Whether the member `id` has been removed.
-    #[must_use]
-    pub fn is_removed(&self, id: u64) -> bool {
-        self.converter.roster.removed.contains(&id)
-    }
-
     /// The active alarms.
     ///
     /// # Errors

@@ -9,7 +9,8 @@ use http::{Method, StatusCode, header};
 use prometheus::{TEXT_FORMAT, TextEncoder};
 
 use super::only_get;
-use crate::rpc::{Context, SERVER_VERSION};
+use crate::base::config::ETCD_VERSION;
+use crate::rpc::Context;
 
 pub(super) async fn show(State(ctx): State<Context>, method: Method) -> Response {
     if let Some(refused) = only_get(&method) {
@@ -38,7 +39,7 @@ fn refresh(ctx: &Context) {
     server.proposals_committed_total.set(signed(raft.committed_index));
     server.proposals_applied_total.set(signed(raft.applied_index));
     server.id.with_label_values(&[&format!("{:x}", raft.member)]).set(1);
-    server.version.with_label_values(&[SERVER_VERSION]).set(1);
+    server.version.with_label_values(&[ETCD_VERSION]).set(1);
     let cluster_version = ctx.cluster_version();
     server.cluster_version.reset();
     server.cluster_version.with_label_values(&[cluster_version.trim_end_matches(".0")]).set(1);

@@ -5,7 +5,8 @@ use axum::response::{IntoResponse, Response};
 use http::{Method, header};
 
 use super::only_get;
-use crate::rpc::{Context, SERVER_VERSION};
+use crate::base::config::ETCD_VERSION;
+use crate::rpc::Context;
 
 pub(super) async fn show(State(ctx): State<Context>, method: Method) -> Response {
     if let Some(refused) = only_get(&method) {
@@ -13,6 +14,6 @@ pub(super) async fn show(State(ctx): State<Context>, method: Method) -> Response
     }
     let cluster = ctx.cluster_version();
     // By hand: the fields' order is etcd's, and the versions need no escaping.
-    let body = format!(r#"{{"etcdserver":"{SERVER_VERSION}","etcdcluster":"{cluster}","storage":"{cluster}"}}"#);
+    let body = format!(r#"{{"etcdserver":"{ETCD_VERSION}","etcdcluster":"{cluster}","storage":"{cluster}"}}"#);
     ([(header::CONTENT_TYPE, "application/json")], body).into_response()
 }

@@ -88,13 +88,13 @@ impl Lessor {
 
     /// Notified when there may be something to do sooner than was expected.
     #[must_use]
-    pub fn sooner(&self) -> Arc<Notify> {
+    pub(crate) fn sooner(&self) -> Arc<Notify> {
         Arc::clone(&self.sooner)
     }
 
     /// Notified when a lease whose end was reached may be gone, or may live on: whoever waits has to look.
     #[must_use]
-    pub fn settled(&self) -> Arc<Notify> {
+    pub(crate) fn settled(&self) -> Arc<Notify> {
         Arc::clone(&self.settled)
     }
 
@@ -290,7 +290,7 @@ impl Lessor {
 
     /// Up to `max` leases whose end is reached, those first that reached it first. They are not given again, and not
     /// renewed, unless [`Lessor::not_ended`] puts them back.
-    pub fn expired(&mut self, now: Instant, max: usize) -> Vec<i64> {
+    pub(crate) fn expired(&mut self, now: Instant, max: usize) -> Vec<i64> {
         let (max, now) = (if self.is_ageing(now) { max } else { 0 }, self.clock.read(now));
         let ids: Vec<i64> = self.expiries.range(..=(now, i64::MAX)).take(max).map(|(_, id)| *id).collect();
         for id in &ids {

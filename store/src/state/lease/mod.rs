@@ -30,7 +30,7 @@ pub(crate) const TTL_MAX: i64 = 9_000_000_000;
 /// The shortest TTL, in seconds: one and a half election timeouts, rounded up, so that a lease outlives an election.
 /// Source: etcd `server/etcdserver/server.go`.
 #[must_use]
-pub fn ttl_min(election_timeout: std::time::Duration) -> i64 {
+pub(crate) fn ttl_min(election_timeout: std::time::Duration) -> i64 {
     let seconds = election_timeout.as_millis().saturating_mul(3).div_ceil(2000);
     i64::try_from(seconds).unwrap_or(TTL_MAX).clamp(1, TTL_MAX)
 }

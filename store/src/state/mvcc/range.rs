@@ -82,7 +82,7 @@ pub(crate) fn spliced(live: &dyn Live, r: &pb::RangeRequest, at: i64) -> Result<
     Ok(Spliced { pieces: rows.into_pieces(), more, count })
 }
 
-/// Like [`spliced`], but the last records may still have to be read.
+/// A range with its records as they are stored. The last records may still have to be read.
 pub(crate) fn begin_spliced(live: &dyn Live, r: &pb::RangeRequest, at: i64) -> Result<(Spliced, Postponed), Error> {
     let mut split = Split::default();
     let (more, count) = collect(live, r, at, &mut split)?;

@@ -220,7 +220,7 @@ impl Mvcc {
 
     /// Gives back what is not in use, on this member only and without blocking anything: in the account at once, and on
     /// disk in the background, where values that were overwritten wait for the engine's next compaction.
-    pub fn defragmented(&self) {
+    pub(crate) fn defragmented(&self) {
         for family in [Family::Latest, Family::Base] {
             self.shared.published().engine.compact_soon(family, &[], &[u8::MAX]);
         }

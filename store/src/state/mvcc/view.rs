@@ -145,7 +145,7 @@ impl<'a> View<'a> {
     ///
     /// # Errors
     /// What ends the process.
-    pub fn key_value(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+    pub(crate) fn key_value(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         self.sound()?;
         self.current(key)
     }
@@ -155,7 +155,7 @@ impl<'a> View<'a> {
     ///
     /// # Errors
     /// What ends the process.
-    pub fn previous(&self, key: &[u8], previous: (i64, i64)) -> Result<Option<Bytes>, Error> {
+    pub(crate) fn previous(&self, key: &[u8], previous: (i64, i64)) -> Result<Option<Bytes>, Error> {
         self.sound()?;
         // The event's key has changed since, so what is left of its earlier version is in History or in Base.
         let Some(kv) = self.version(previous.into())? else { return Ok(None) };
@@ -170,7 +170,7 @@ impl<'a> View<'a> {
     ///
     /// # Errors
     /// What ends the process.
-    pub fn lease_keys(&self, lease: i64) -> Result<Vec<Bytes>, Error> {
+    pub(crate) fn lease_keys(&self, lease: i64) -> Result<Vec<Bytes>, Error> {
         self.lease_keys_while(lease, b"", &mut || true)
     }
 

@@ -209,14 +209,6 @@ impl<'w> Group<'w> {
         Ok(i64::try_from(keys.len()).unwrap_or(i64::MAX))
     }
 
-    /// Keys attached to `lease`, sorted.
-    ///
-    /// # Errors
-    /// What ends the process.
-    pub fn lease_keys(&self, lease: i64) -> Result<Vec<Bytes>, Error> {
-        Ok(self.with_changes(lease, self.view().lease_keys(lease)?))
-    }
-
     /// The committed `keys` of `lease`, as this group has changed them.
     fn with_changes(&self, lease: i64, mut keys: Vec<Bytes>) -> Vec<Bytes> {
         keys.retain(|key| self.group.overlay.last(key).is_none());

@@ -175,7 +175,7 @@ impl Delivery {
 
     /// Whether the client agreed to have it cut into several responses.
     #[must_use]
-    pub fn fragment(&self) -> bool {
+    pub(crate) fn fragment(&self) -> bool {
         self.fragment
     }
 

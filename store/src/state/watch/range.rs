@@ -84,7 +84,7 @@ impl Filters {
 
     /// Whether it lets `event` through.
     #[must_use]
-    pub fn pass(self, event: &Event) -> bool {
+    pub(crate) fn pass(self, event: &Event) -> bool {
         match event.kind {
             Kind::Put { .. } => !self.no_put,
             Kind::Delete => !self.no_delete,

@@ -20,7 +20,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::{Error, Family, Op};
 
 /// The format of a new state, under [`META_FORMAT`]. Every release reads it.
-pub const FORMAT: &[u8] = b"fairlead state 1";
+pub(crate) const FORMAT: &[u8] = b"fairlead state 1";
 /// The format of a state from cluster version 3 on: History may have stubs. Releases before that version reject it.
 pub(crate) const FORMAT_2: &[u8] = b"fairlead state 2";
 /// The cluster version from which a state has [`FORMAT_2`].
@@ -63,7 +63,7 @@ pub const META_APPLIED: &[u8] = b"applied";
 /// What each key of Latest and Graves begins with, so that the end of an open range is a key too.
 pub(crate) const KEY_PREFIX: u8 = b'k';
 /// The end of all keys of Latest and Graves.
-pub const KEYS_END: &[u8] = &[KEY_PREFIX + 1];
+pub(crate) const KEYS_END: &[u8] = &[KEY_PREFIX + 1];
 /// Length of an encoded revision, bytes.
 pub(crate) const REVISION_BYTES: usize = 12;
 /// Length of a History value before its event, bytes.

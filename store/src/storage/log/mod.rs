@@ -334,7 +334,7 @@ impl Log {
     ///
     /// # Cancel safety
     /// Safe: it takes nothing.
-    pub async fn room(&self) {
+    pub(crate) async fn room(&self) {
         loop {
             let changed = self.inner.shared.room.notified();
             {

@@ -154,7 +154,7 @@ pub fn decode(input: &[u8], at: Position) -> Result<Decoded<'_>, Flaw> {
 ///
 /// # Errors
 /// As [`decode`].
-pub fn peek(input: &[u8], at: Position) -> Result<Header, Flaw> {
+pub(crate) fn peek(input: &[u8], at: Position) -> Result<Header, Flaw> {
     decode_header(input, at).map(|(header, ..)| header)
 }
 

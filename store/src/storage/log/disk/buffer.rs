@@ -36,7 +36,7 @@ impl Buffer {
 
     /// Bytes held in memory.
     #[must_use]
-    pub fn capacity(&self) -> usize {
+    pub(crate) fn capacity(&self) -> usize {
         self.raw.len()
     }
 
