@@ -129,7 +129,7 @@ impl Opened {
 }
 
 /// Who this member is and whom it starts with.
-pub struct Membership {
+pub(crate) struct Membership {
     /// Cluster id.
     pub cluster: u64,
     /// Member id.
