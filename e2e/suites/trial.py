@@ -409,7 +409,7 @@ def snapshot_pause(cluster, is_machine, defragments):
     trial = cluster.trial(60, ["unshare", "-Urpf", "--kill-child"] if is_machine else [])
     until(transfer.exists, "the transfer", pause=0.001)
     pid = trial.child.pid
-    os.kill(int(Path(f"/proc/{pid}/lib/task/{pid}/children").read_text()) if is_machine else pid, signal.SIGSTOP)
+    os.kill(int(Path(f"/proc/{pid}/task/{pid}/children").read_text()) if is_machine else pid, signal.SIGSTOP)
     begun, term = time.monotonic(), cluster.statuses()[leader]["raftTerm"]
     expect(transfer.stat().st_size < cluster.mebibytes * MEBIBYTE // 2, "the pause came too late")
     with repeating(lambda: timed_put(leader), 0.05) as at_leader, repeating(lambda: timed_put((leader + 1) % 3), 0.05) as at_follower:

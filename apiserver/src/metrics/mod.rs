@@ -7,7 +7,7 @@
 //! Promises: a label's values come from the resources that are served and from fixed words, never from what a client writes;
 //! a request looks its metrics up once.
 //! Does not: keep a global registry; [`Metrics::new`] takes one.
-//! Source: apiserver `pkg/endpoints/metrics/metrics.go`; component-base `lib/metrics/{version,prometheus/{slis,feature}}`; those of the
+//! Source: apiserver `pkg/endpoints/metrics/metrics.go`; component-base `metrics/{version,prometheus/{slis,feature}}`; those of the
 //! [`fairlead_apiserver_base::metrics`].
 
 mod reloads;

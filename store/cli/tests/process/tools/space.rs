@@ -143,7 +143,7 @@ async fn a_compaction_frees_its_space_while_a_defragment_runs() {
     }
 
     // The rewrite lasts for as long as RocksDB's compactions cannot read the large values.
-    let threads = format!("grep -l rocksdb:low /proc/{}/lib/task/*/comm | cut -d/ -f5 | sed 's/^/-p /'", node.pid());
+    let threads = format!("grep -l rocksdb:low /proc/{}/task/*/comm | cut -d/ -f5 | sed 's/^/-p /'", node.pid());
     let threads = shell(&node, &threads).await;
     let hold = format!("{threads} {large_values} -e trace=pread64 -e inject=pread64:delay_enter=600s");
     let Some(_strace) = strace(&node, &hold).await else { return };
