@@ -124,8 +124,10 @@ impl Leadership {
 
     /// The target of a transfer from `term` is known to be there.
     pub(crate) fn expect_leader(&self, term: u64) {
-        let syncs = SYNCS_IN_TRANSFER * self.vitals().sync.slowest;
-        let until = Instant::now() + HANDOVER_ELECTIONS * self.replica.timing.election + syncs;
+        let elections = HANDOVER_ELECTIONS * self.replica.timing.election;
+        // A disk that hangs must not keep clients from moving to another member.
+        let syncs = (SYNCS_IN_TRANSFER * self.vitals().sync.slowest).min(elections);
+        let until = Instant::now() + elections + syncs;
         self.fitness.state().handover = Some((term, until));
     }
 
