@@ -29,6 +29,15 @@ fn ends_retention_unconfirmed(volume: &PersistentVolume, old: &PersistentVolume)
     old.status().phase() == "Released" && is_retained(old) && !is_retained(volume) && !is_confirmed
 }
 
+/// A confirmation is about the data of one claim, so it ends when the volume is offered to another.
+fn without_stale_confirmation(mut volume: PersistentVolume, old: &PersistentVolume) -> PersistentVolume {
+    let claim = |each: &PersistentVolume| each.spec().claim_ref().map(|claim| claim.uid().to_owned());
+    if volume.annotation(DELETE_DATA).is_some() && claim(&volume) != claim(old) {
+        volume.metadata_mut().annotations_mut().remove(DELETE_DATA);
+    }
+    volume
+}
+
 /// Adds finalizers to what is stored on.
 #[derive(Debug)]
 pub(super) struct StorageObjectInUseProtection;
@@ -40,6 +49,14 @@ impl Plugin for StorageObjectInUseProtection {
     }
 
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
+        if review.is_of("", "persistentvolumes")
+            && let Some(old) = &review.old
+        {
+            review.object = review.object.take().map(|volume| {
+                without_stale_confirmation(PersistentVolume::from_object(volume), PersistentVolume::from_ref(old))
+                    .into_object()
+            });
+        }
         if let (Some(volume), Some(old), true) = (&review.object, &review.old, review.is_of("", "persistentvolumes"))
             && ends_retention_unconfirmed(PersistentVolume::from_ref(volume), PersistentVolume::from_ref(old))
         {
@@ -101,6 +118,21 @@ mod tests {
         ] {
             let answer = said(&StorageObjectInUseProtection, &mut review(&volume(new), Some(&volume(old)))).await;
             assert_eq!(!answer.is_empty(), is_refused, "{old:?} to {new:?}: {answer}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_confirmation_ends_when_the_volume_gets_another_claim() {
+        let volume = |claim: &str| {
+            format!(
+                "{{apiVersion: v1, kind: PersistentVolume, metadata: {{name: a, uid: u1, annotations: {{{DELETE_DATA}: u1}}}}, \
+                 spec: {{persistentVolumeReclaimPolicy: Retain, claimRef: {{name: c, uid: '{claim}'}}}}, status: {{phase: Released}}}}"
+            )
+        };
+        for (claim, confirmation) in [("c1", Some("u1")), ("c2", None), ("", None)] {
+            let mut write = review(&volume(claim), Some(&volume("c1")));
+            assert_eq!(said(&StorageObjectInUseProtection, &mut write).await, "");
+            assert_eq!(PersistentVolume::from_ref(changed(&write)).annotation(DELETE_DATA), confirmation);
         }
     }
 }
