@@ -10,6 +10,12 @@ use std::os::unix::ffi::OsStrExt;
 #[path = "../../../store/cli/src/etcd_flags/mod.rs"]
 mod etcd_flags;
 #[allow(dead_code)]
+#[path = "../../../store/cli/src/help/mod.rs"]
+mod help;
+#[allow(dead_code)]
+#[path = "../../../store/cli/src/program.rs"]
+mod program;
+#[allow(dead_code)]
 #[path = "../../../store/cli/src/telemetry/rotation.rs"]
 mod telemetry;
 
