@@ -1,4 +1,4 @@
-//! `fairlead dev --clusters` under kubectl, by the scripts of `tests/federation`.
+//! `fairlead dev --clusters` under kubectl, by the scripts of `e2e/federation`.
 
 use std::path::Path;
 use std::process::Command;

@@ -52,7 +52,7 @@ impl Demo {
         let (temporary, scratch, mut command) =
             (TempDir::new().unwrap(), TempDir::new().unwrap(), Command::new(FAIRLEAD));
         command.args(["demo", "--runtime=containers", "--network-backend", backend]).env("TMPDIR", temporary.path());
-        command.arg("--store-binary=tests/patient-store.sh").env("STORE_PROGRAM", FAIRLEAD).env("STORE_ROLE", "store");
+        command.arg("--store-binary=../e2e/patient-store.sh").env("STORE_PROGRAM", FAIRLEAD).env("STORE_ROLE", "store");
         let resolv_conf = scratch.path().join("resolv.conf");
         fs::write(&resolv_conf, "").unwrap();
         command.arg(format!("--agent-flag=--resolv-conf={}", resolv_conf.display()));

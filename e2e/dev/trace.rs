@@ -1,4 +1,4 @@
-//! `fairlead trace`, `fairlead history` and their kubeconfigs, by the suites of `tests/trace`.
+//! `fairlead trace`, `fairlead history` and their kubeconfigs, by the suites of `e2e/trace`.
 
 use std::path::Path;
 use std::process::Command;

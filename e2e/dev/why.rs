@@ -1,4 +1,4 @@
-//! `fairlead why` on the broken clusters of `tests/why`.
+//! `fairlead why` on the broken clusters of `e2e/why`.
 
 use std::process::Command;
 
