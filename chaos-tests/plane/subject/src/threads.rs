@@ -17,8 +17,7 @@ fn ids(directory: &str) -> impl Iterator<Item = u32> + use<> {
 }
 
 fn states(pid: u32) -> impl Iterator<Item = char> {
-    ids(&format!("/proc/{pid}/task"))
-        .filter_map(move |id| stat(&format!("/proc/{pid}/task/{id}/stat"))?.chars().next())
+    ids(&format!("/proc/{pid}/task")).filter_map(move |id| stat(&format!("/proc/{pid}/task/{id}/stat"))?.chars().next())
 }
 
 /// Whether a thread of the process runs, or waits for a CPU or a disk.
