@@ -124,7 +124,9 @@ fn the_store_and_its_tests_build_no_kubernetes_crate() {
     let crates = linked_from([PathBuf::from("store/cli")]);
     let built = linked_from(crates.iter().flat_map(|folder| tested[folder].clone()));
     let is_of_the_store = |folder: &Path| {
-        folder == "chaos-tests" || ["store", "lib", "proto", "dev"].iter().any(|it| folder.starts_with(it))
+        folder == "chaos-tests"
+            || folder == "chaos-tests/markup"
+            || ["store", "lib", "proto", "dev"].iter().any(|it| folder.starts_with(it))
     };
     let offenders: Vec<_> = built.iter().filter(|it| !is_of_the_store(it)).map(|it| it.display().to_string()).collect();
     assert_none(&offenders, "`make store-test` would build these crates:");
