@@ -103,6 +103,8 @@ def _(t):
 @case("volumes", "a saved file does not end a released volume's retention", needs="our-apiserver")
 def _(t):
     path, file = release_retained(t)
+    # kubectl leaves these out of what it saves.
+    del file["metadata"]["managedFields"]
     without_status = {key: value for key, value in file.items() if key != "status"}
     for verb in "apply", "apply --server-side --force-conflicts", "replace":
         for each in file, without_status:
