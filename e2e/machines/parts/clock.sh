@@ -46,3 +46,24 @@ for machine in 1 2; do eventually is_certified_ahead $machine; done
 set_clock +0
 works jumped 1 2
 eventually prints 1 "$READY_NODES" 'n1 n2'
+
+step "a node whose clock is ahead shows the logs of a deleted namespace, but not to a new one of that name"
+stop 2
+start_node 2 "$(manual cluster/setup.md 'fairlead agent')"
+logs 2 'the agent is ready'
+set_clock -1h
+# run_pod NAME: it prints its name on n2.
+run_pod() {
+    eventually on 1 "kubectl run $1 -n shop --image=\$IMAGE --overrides='{\"spec\": {\"nodeName\": \"n2\"}}'"
+    eventually on 1 "fairlead logs -n shop | grep $1"
+}
+eventually on 1 'kubectl create namespace shop'
+run_pod earlier
+printed=$(on 1 'kubectl logs -n shop earlier --timestamps' | cut -d' ' -f1)
+on 1 'kubectl delete namespace shop --timeout=180s' >/dev/null
+eventually on 1 'fairlead logs -n shop | grep earlier'
+created=$(on 1 'kubectl create namespace shop -o jsonpath={.metadata.creationTimestamp}')
+[[ $printed > $created ]] || fail "the line of $printed is not ahead of the namespace of $created"
+run_pod later
+on 1 'fairlead logs -n shop' >shown
+! grep earlier shown || fail 'the new namespace shows the logs of the earlier one'

@@ -27,12 +27,12 @@ pod source "command: [busybox, sh, -c, 'while echo tick; do sleep 0.2; done | nc
 pod inside 'securityContext: {privileged: true}, ports: [{containerPort: 80, hostPort: 7001, hostIP: 127.0.0.1}]'
 for name in source inside; do eventually on 1 "kubectl exec $name -- busybox true"; done
 
-step "a container finds the key that it has added to its session keyring, and not another's"
+step "a command finds the key that it has added to its session keyring, and not that of another, in any container"
 cat >keyring.pl <<END
 (\$type, \$name) = ("user", "probe");
 for (1, 2) { print 0 + (syscall($KEYCTL, 10, -3, \$type, \$name, 0) > 0), "\n"; syscall($ADD_KEY, \$type, \$name, \$name, 5, -3) }
 END
-for name in source inside; do prints 1 "kubectl exec -i $name -- busybox chroot /host /usr/bin/perl <keyring.pl" '0 1'; done
+for name in source inside source; do prints 1 "kubectl exec -i $name -- busybox chroot /host /usr/bin/perl <keyring.pl" '0 1'; done
 
 step 'a backup does not show a Secret'
 on 1 'kubectl create secret generic precious --from-literal=value=only-in-a-secret' >/dev/null
@@ -41,6 +41,21 @@ encoded=$(on 1 'kubectl get secret precious -o jsonpath={.data.value}')
 on 1 ". $DATA/store.env; fairlead snapshot save backup.db" &>>commands.log
 grep -qa /registry/secrets/default/precious backup.db
 ! grep -qa -e "$encoded" -e only-in-a-secret backup.db || fail 'the backup shows the Secret'
+
+step "the store of dev's data directory does not show a Secret, which the next run still reads"
+# in_dev SCRIPT: runs it on a cluster that then ends.
+in_dev() {
+    on 2 "export KUBECONFIG=dev.kubeconfig
+        fairlead dev --runtime=fake --nodes=0 --data-dir dev --kubeconfig dev.kubeconfig &>dev.log &
+        until grep -qs '^Ready in' dev.log; do kill -0 \$!; sleep 0.2; done
+        $1
+        kill \$!; wait \$!; rm dev.log"
+}
+in_dev 'kubectl create secret generic precious --from-literal=value=only-in-a-secret
+    kubectl create configmap plain --from-literal=value=only-in-a-map' >/dev/null
+grep -rqa only-in-a-map dev/store
+! grep -rqa -e "$encoded" -e only-in-a-secret dev/store || fail "dev's store shows the Secret"
+[ "$(in_dev 'kubectl get secret precious -o jsonpath={.data.value}')" = "$encoded" ]
 
 step "the name * in a role grants no pod's logs"
 every_log="kubectl get --raw '/api/v1/namespaces/default/pods/*/log?retained=true'"
