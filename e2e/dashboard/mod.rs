@@ -74,6 +74,11 @@ fn no_page_hides_a_store_that_fails() {
 }
 
 #[test]
+fn the_report_of_a_chaos_run_agrees_with_its_history() {
+    run_cases("truthful.py", &["Report"]);
+}
+
+#[test]
 fn typed_text_and_actions_outlast_faults() {
     run_cases("truthful.py", &["Objects"]);
 }

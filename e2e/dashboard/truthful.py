@@ -1,15 +1,19 @@
 """The dashboard is green only for what it has just checked, shows values as they are stored, and loses nothing that was typed."""
 
 import base64
+import itertools
 import json
 import os
 import re
 import subprocess
 import unittest
 import urllib.request
+from pathlib import Path
 
 from cases import PATIENT_STORE, SECRET, Case, definition
 from harness import ENVIRONMENT, FAIRLEAD, PATIENCE, Process, manifest, pod_spec, run, until, workload
+
+HISTORIES = Path(__file__).resolve().parents[2] / "chaos-tests/histories"
 
 
 class DemoCase(Case):
@@ -153,9 +157,18 @@ class Members(DemoCase):
         leader = self.leader()
         self.page.go("/store")
         self.page.find(".tiles > div", "Leader", leader)
+        note_contradictions = """
+            window.contradictions = 0;
+            new MutationObserver(() => {
+              const named = document.querySelector('.tiles strong')?.textContent;
+              const row = [...document.querySelectorAll('#store tr')].find(it => it.querySelector('b')?.textContent == named);
+              if (row?.textContent.includes('Unreachable')) window.contradictions++;
+            }).observe(document.body, {subtree: true, childList: true, characterData: true})"""
+        self.page.script(note_contradictions)
         self.command(f"pause {leader}")
         self.page.find("#store tr", leader, "Unreachable")
         self.page.wait("another leader", lambda: re.fullmatch(f"(?!{leader})n.", self.page.texts(".tiles strong")[0]))
+        self.assertEqual(self.page.script("return window.contradictions"), 0, "the page named an unreachable leader")
         self.command(f"resume {leader}")
         self.page.find(".tiles", "3 responding", "Accepted")
 
@@ -203,17 +216,25 @@ class StoreHealth(DemoCase):
         with self.assertRaisesRegex(AssertionError, "space exceeded"):
             for _ in range(200):
                 self.etcdctl("put", "ballast", input=base64.b64encode(os.urandom(750_000)).decode())
-        refusal = "refuses writes", "NOSPACE", "alarm disarm", "full-disk.md"
+        # Writers under many first segments use up the reserve, so that no new key fits anywhere.
+        for size in 50_000, 5_000, 500, 1:
+            with self.assertRaisesRegex(AssertionError, "space exceeded"):
+                for number in range(200):
+                    self.etcdctl("put", f"filler-{size}-{number}/key", input="x" * size)
+        page.enter(self.demo, "/clients?written=1&space=1")
+        page.find("#flows tbody tr:first-child", "127.0.0.1", "(no prefix)", "MiB")
+        page.find("#space", "Space when this page was opened", "/registry/namespaces/")
+        refusal = "refuses writes", "quota is reached", "top --written", "slow-or-full.md"
         for process, path in (self.demo, "/demo"), (self.demo, "/store"), (self.demo, "/plane"), (self.demo, "/"):
             page.enter(process, path)
-            self.assertRegex(page.find(".notice.bad", *refusal).text, r"member n\d has")
+            page.find(".notice.bad", *refusal)
             self.assertNotIn("writes succeed", self.visible("body").split("What happened")[0])
         for process in self.demo, without_store:
             page.enter(process, "/")
             page.find("#alert", *refusal)
             page.find("#problems", "no status can change")
             page.go("/r/namespaces/default?tab=why")
-            page.find("#content .notice.bad", "Root cause", "NOSPACE")
+            page.find("#content .notice.bad", "Root cause", "quota is reached")
         page.go("/create")
         page.fill("textarea", json.dumps(manifest("ConfigMap", "refused")))
         page.press("Preview")
@@ -222,11 +243,10 @@ class StoreHealth(DemoCase):
         page.fill("textarea", "")
         status, report = self.why()
         self.assertEqual(status, 1)
-        self.assertRegex(report, "^Root cause: The store refuses writes.*NOSPACE")
+        self.assertRegex(report, "^Root cause: The store refuses writes.*quota is reached")
         page.go("/")
         revision = json.loads(self.etcdctl("del", "ballast", "-wjson"))["header"]["revision"]
-        for step in f"compaction --physical {revision}", "defrag", "alarm disarm":
-            self.etcdctl("--command-timeout=60s", *step.split())
+        self.etcdctl("--command-timeout=60s", "compaction", "--physical", str(revision))
         page.find("#problems", "All clear")
         page.shows("#alert", [""])
 
@@ -277,6 +297,19 @@ class Objects(DemoCase):
         self.assertEqual(page.find("textarea").get_property("value"), "typed")
         page.script("history.back()")
         page.find("h1", "All kinds")
+
+    def test_back_does_not_show_a_secret_that_was_hidden_again(self):
+        page = self.page
+        self.demo.apply(manifest("Secret", "word", stringData={"word": "hunter2"}))
+        self.open("/r/secrets/default/word")
+        page.press("Reveal")
+        page.find("#main", "hunter2")
+        page.press("Hide")
+        page.find("#main[aria-busy=false]", "Reveal")
+        page.script("window.isBack = false; addEventListener('popstate', () => window.isBack = true); history.back()")
+        page.wait("the earlier page", lambda: page.script("return window.isBack"))
+        page.find("#main[aria-busy=false]")
+        self.assertNotRegex(page.driver.page_source, SECRET)
 
     def test_objects_may_need_earlier_ones_of_the_same_text(self):
         account = (
@@ -445,6 +478,49 @@ class Objects(DemoCase):
               return range.getClientRects().length;
             })"""
         self.assertEqual(set(page.script(lines)), {1})
+
+
+class Report(Case):
+    def open(self, name, change=lambda records: records):
+        """Shows the report of a recorded history."""
+        history = Path(self.directory, name)
+        history.write_text("".join(change((HISTORIES / name).read_text().splitlines(keepends=True))))
+        run(FAIRLEAD, "chaos", "report", history)
+        self.page.driver.get(history.with_suffix(".html").as_uri())
+        self.text = self.page.script("return document.body.innerText")
+
+    def setUp(self):
+        self.open("released.jsonl")
+
+    def test_the_timeline_has_a_leader_at_the_end(self):
+        ends = "return [...document.querySelectorAll('svg[aria-label^=member] .f-lead')].map(it => it.getBBox())"
+        self.assertGreater(max(box["x"] + box["width"] for box in self.page.script(ends)), 999)
+
+    def test_the_faults_come_before_the_guarantees_and_in_words(self):
+        order = self.page.script("return [...document.querySelectorAll('#faults, #verdicts')].map(it => it.id)")
+        self.assertEqual(order, ["faults", "verdicts"])
+        self.assertNotRegex(self.text, r"(held|passed bytes) \d")
+
+    def test_the_target_is_not_given_etcds_version(self):
+        self.assertRegex(self.page.texts("h1")[0], r"fairlead \(etcd API 3")
+
+    def test_an_overlap_of_locks_is_explained(self):
+        self.open("mixed.jsonl")
+        (row,) = (row for row in self.page.texts("tr") if "lock overlap" in row)
+        self.assertRegex(row, "measured.*no violation")
+
+    def test_operations_are_counted_in_one_way(self):
+        # The last put stays in flight.
+        self.open("released.jsonl", lambda records: [it for it in records if '"return":{"op":41,' not in it])
+        (head,) = (fact for fact in self.page.texts("dl.facts div") if fact.startswith("Operations"))
+        covered = re.search(r"faults, (\d+) operations", self.text)[1]
+        self.assertEqual(re.search(r"\d+", head.replace(",", ""))[0], covered)
+
+    def test_the_names_of_phases_do_not_overlap(self):
+        boxes = "return [...document.querySelectorAll('.strip span')].map(it => it.getBoundingClientRect())"
+        overlaps = [box["right"] - following["left"] for box, following in itertools.pairwise(self.page.script(boxes))]
+        # The border of a phase that takes no time has a width of its own.
+        self.assertLess(max(overlaps), 2)
 
 
 if __name__ == "__main__":

@@ -133,11 +133,12 @@ check_device_plugin() {
 }
 
 capacity_of_claim() { of_node metrics | awk '/^kubelet_volume_stats_capacity_bytes.*"growing"/ { printf "%d", $2 }'; }
+was_republished() { [[ $(kubectl logs plugins) == *'published again'* ]]; }
 check_expansion() {
     step 'the expansion of a CSI volume'
     kubectl create --validate=false -f - >/dev/null <<END
 ---
-{apiVersion: storage.k8s.io/v1, kind: CSIDriver, metadata: {name: tmpfs.example.com}, spec: {attachRequired: false}}
+{apiVersion: storage.k8s.io/v1, kind: CSIDriver, metadata: {name: tmpfs.example.com}, spec: {attachRequired: false, requiresRepublish: true}}
 ---
 {apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: tmpfs}, provisioner: tmpfs.example.com, allowVolumeExpansion: true}
 ---
@@ -161,6 +162,8 @@ END
     gives 2097152 run_in claimant 'echo $(($(stat -f -c "%b * %S" /data)))'
     eventually gives 2097152 capacity_of_claim
     [[ $(of_node stats/summary | tr -d ' \n') == *'"pvcRef":{"name":"growing"'* ]]
+    step 'a driver that requires it is asked to publish the volume again'
+    eventually was_republished
 }
 
 # check_features RESTART: that command restarts the node's agent. The pods stay, for check_shutdown.

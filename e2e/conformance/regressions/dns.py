@@ -1,10 +1,14 @@
 """The entries of k3s's coredns-custom, and reverse names. A mock on n1 stands for every other resolver."""
 
 import functools
+import pathlib
 import socketserver
+import ssl
+import tempfile
 import threading
 
 from client import Client
+from namespace import certificates
 from notation import case, has, same, table
 
 RESOLVER = "10.0.0.1:5353"
@@ -42,14 +46,14 @@ def set_up(cluster):
     Client(cluster, "kube-system").create(CONFIG, {"data": {"outside.override": f"forward . {RESOLVER}"}})
 
 
-def add_entry(t, suffix, entry):
+def add_entry(t, suffix, entry, spec=""):
     """Adds an entry, in which a semicolon is a new line, and waits until the node of the new pod `a` has read it."""
     with lock:
         set_up(t.cluster)
     witness = f"hosts {{\n192.0.2.9 {t.ns}.witness\n}}"
     data = {f"{t.ns}.{suffix}": entry.replace("; ", "\n"), f"{t.ns}-witness.override": witness}
     t.within("kube-system").patch(CONFIG, {"data": data})
-    t.start("a", "main.image: <TOOLS>")
+    t.start("a", f"main.image: <TOOLS>, {spec}")
     t.prints("a", f"dig +short {t.ns}.witness", "192.0.2.9")
 
 
@@ -105,6 +109,21 @@ def _(t, suffix, entry, query, expected):
     add_entry(t, suffix, entry)
     has(t.exec("a", f"dig {query}"), expected)
     same(t.exec("a", "dig +short outside.test"), BY_UDP)
+
+
+@case("dns", "a resolver over TLS", needs="dns")
+def _(t):
+    ca, pair = certificates("resolver.test")
+    pathlib.Path("/etc/ssl/certs/00000000.0").write_text(ca)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    with tempfile.NamedTemporaryFile(buffering=0) as file:
+        file.write(pair.encode())
+        context.load_cert_chain(file.name)
+    server = socketserver.ThreadingTCPServer(("10.0.0.1", 853), Tcp)
+    server.socket = context.wrap_socket(server.socket, server_side=True)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    add_entry(t, "server", "k.test {; forward . tls://10.0.0.1 {; tls_servername resolver.test; }; }", "nodeName: n1")
+    same(t.exec("a", "dig +short a.k.test"), BY_TCP)
 
 
 def reverse_names(t, spec, *services):

@@ -5,6 +5,7 @@ import http.client
 import http.server
 import json
 import pathlib
+import re
 import ssl
 import tempfile
 import threading
@@ -16,10 +17,11 @@ from notation import case, eventually, table
 PASSWORD = "long enough to be wrapped " * 4
 AUTH = b64(f"user:{PASSWORD}")
 BASIC = 'Basic realm="mock"'
+lock, registries = threading.Lock(), {"mirrors": {}, "configs": {}}
 
 
 class Registry(http.server.BaseHTTPRequestHandler):
-    """Serves the image `box` as `team/app`, to those who meet the server's `challenge`."""
+    """Serves the image `box` as `team/app` and `library/app`, to those who meet the server's `challenge`."""
 
     def reply(self, code, body=b"", headers=()):
         self.send_response(code)
@@ -42,7 +44,7 @@ class Registry(http.server.BaseHTTPRequestHandler):
             return self.reply(401, headers={"WWW-Authenticate": challenge.replace("HOST", self.headers["Host"])})
         real = http.client.HTTPConnection("127.0.0.1:5000")
         accept = {"Accept": ", ".join(self.headers.get_all("Accept", []))}
-        real.request(self.command, self.path.replace("/team/app/", "/box/"), headers=accept)
+        real.request(self.command, re.sub("/(team|library)/app/", "/box/", self.path), headers=accept)
         response = real.getresponse()
         return self.reply(response.status, response.read(), response.getheaders())
 
@@ -109,10 +111,39 @@ def _(t):
     pull(t, "127.0.0.9/team/app:1", {serve(t, BASIC, ("127.0.0.9", 443)): {"auth": AUTH}})
 
 
-@case("registries", "a rewrite at the registry itself", needs="our-cluster")
-def _(t):
-    mirror = {"endpoint": [f"https://{serve(t, '', ('127.0.0.7', 443))}"], "rewrite": {"^old/(.*)": "team/$1"}}
-    file = pathlib.Path("/etc/fairlead/registries.new")
-    file.write_text(json.dumps({"mirrors": {"127.0.0.7": mirror}}))
-    file.rename(file.with_suffix(".yaml"))
-    pull(t, "127.0.0.7/old/app:1", {})
+def configure(section, host, entry):
+    with lock:
+        registries[section][host] = entry
+        file = pathlib.Path("/etc/fairlead/registries.new")
+        file.write_text(json.dumps(registries))
+        file.rename(file.with_suffix(".yaml"))
+
+
+@table(
+    "registries",
+    {
+        "a rewrite at the registry itself": ("127.0.0.7", "https://{}"),
+        "a rewrite at the registry itself, without a scheme": ("127.0.0.6", "{}"),
+        "a rewrite at the registry itself, with /v2": ("127.0.0.5", "https://{}/v2"),
+    },
+    needs="our-cluster",
+)
+def _(t, host, endpoint):
+    endpoint = endpoint.format(serve(t, "", (host, 443)))
+    configure("mirrors", host, {"endpoint": [endpoint], "rewrite": {"^old/(.*)": "team/$1"}})
+    pull(t, f"{host}/old/app:1", {})
+
+
+@table(
+    "registries",
+    {f"the key {key} for an official image": key for key in ("docker.io", "docker.io/library", "registry-1.docker.io")},
+    pace="serial",
+    needs="our-cluster",
+)
+def _(t, key):
+    serve(t, BASIC, ("127.0.0.8", 443))
+    # The machine has an /etc of its own.
+    with open("/etc/hosts", "a") as hosts:
+        hosts.write("\n127.0.0.8 registry-1.docker.io\n")
+    configure("configs", "registry-1.docker.io", {"tls": {"insecure_skip_verify": True}})
+    pull(t, "app:1", {key: {"auth": AUTH}})

@@ -1,6 +1,7 @@
 """Exec, attach and logs that are cut short do not look complete, with the real kubectl."""
 
 import contextlib
+import datetime
 import os
 import pathlib
 import re
@@ -87,7 +88,7 @@ def _(t, protocol, verb):
     has_failed(process)
 
 
-def restart(t, component):
+def restart(t, component, stop=lambda pid: os.kill(pid, signal.SIGTERM)):
     """Stops a component of the server on n1, and waits until its successor serves the pod `a`."""
 
     def last_started():
@@ -99,7 +100,7 @@ def restart(t, component):
         t.kubectl("exec a -- true")
 
     stopped = last_started()
-    os.kill(stopped, signal.SIGTERM)
+    stop(stopped)
     eventually(check)
     t.connection.close()
 
@@ -149,17 +150,85 @@ def _(t):
     has(t.log("a"), GAP)
 
 
-@case("streams", "a query warns of a power failure after the agent's stop", pace="serial", needs="our-cluster")
-def _(t):
-    def query():
-        done = subprocess.run(["fairlead", "logs", "-n", t.ns, "pod/a"], capture_output=True, text=True)
-        return f"{done.returncode} {done.stderr} {done.stdout}"
+def record(text, seconds=0):
+    """A line of a runtime's log file, by a clock that is so far ahead."""
+    time = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=seconds)
+    return f"{time:%FT%T.%fZ} stdout F {text}\n"
 
+
+@case("streams", "a follower that is two rotations behind skips no file", needs="our-cluster")
+def _(t):
     t.start("a", "nodeName: n1", "echo one; exec pause")
-    eventually(lambda: has(query(), "^0 .* one"))
-    restart(t, "nodeagent")
-    eventually(lambda: has(query(), "^0 .* one"))
+    process, log = kubectl(t, "WebSocket", "logs", "--follow", "a"), log_directory(t) / "main/0.log"
+    same(process.stdout.readline(), b"one\n")
+    log.with_name("0.log.20200101-000002").write_text(record("two"))
+    log.with_name("new").write_text(record("three"))
+    log.with_name("0.log.20200101-000001").hardlink_to(log)
+    log.with_name("new").rename(log)
+    for line in b"two\n", b"three\n":
+        same(process.stdout.readline(), line)
+
+
+def query(t):
+    done = subprocess.run(["fairlead", "logs", "-n", t.ns, "pod/a", "-o", "raw"], capture_output=True, text=True)
+    return " ".join([str(done.returncode), *done.stderr.split(), *done.stdout.split()])
+
+
+def start_printer(t):
+    t.start("a", "nodeName: n1", "echo one; exec pause")
+    eventually(lambda: same(query(t), "0 one"))
+
+
+def reboot(t):
     # The machine's boot ID, which the next agent reads.
     pathlib.Path("/run/boot-id").write_text(f"{uuid.uuid4()}\n")
     restart(t, "nodeagent")
-    has(query(), "^1 .*the node went down")
+
+
+@case("streams", "a query warns of a power failure after the agent's stop", pace="serial", needs="our-cluster")
+def _(t):
+    start_printer(t)
+    restart(t, "nodeagent")
+    eventually(lambda: same(query(t), "0 one"))
+    reboot(t)
+    has(query(t), "^1 .*the node went down")
+
+
+@case("streams", "a query does not warn of a shutdown by systemd", pace="serial", needs="our-cluster")
+def _(t):
+    start_printer(t)
+    # A stand-in on the machine's PATH, of which the next agent sees nothing.
+    systemctl = pathlib.Path("bin/systemctl")
+    systemctl.write_text('#!/bin/sh\nrmdir /run/systemd/system\n[ "$1" = is-system-running ] && echo stopping\n')
+    systemctl.chmod(0o755)
+    t.cleanup.callback(systemctl.unlink)
+    pathlib.Path("/run/systemd/system").mkdir(parents=True)
+    t.cleanup.callback(subprocess.run, ["rmdir", "/run/systemd/system"], capture_output=True)
+    reboot(t)
+    same(query(t), "0 one")
+
+
+@case("streams", "a step of the clock and a lost checkpoint repeat no line", pace="serial", needs="our-cluster")
+def _(t):
+    start_printer(t)
+    log = log_directory(t) / "main/0.log"
+
+    def write(text, seconds):
+        with log.open("a") as file:
+            file.write(record(text, seconds))
+
+    def crash(pid):
+        os.kill(pid, signal.SIGSTOP)
+        stored = pathlib.Path("/var/lib").glob("**/checkpoint")
+        (checkpoint,) = (each for each in stored if t.ns in each.with_name("metadata").read_text())
+        checkpoint.write_text("")
+        write("last", 0)
+        os.kill(pid, signal.SIGKILL)
+
+    for text, seconds in ("ahead", 3600), ("back", 0):
+        write(text, seconds)
+        eventually(lambda text=text: has(query(t), text))
+        restart(t, "nodeagent")
+    restart(t, "nodeagent", crash)
+    eventually(lambda: has(query(t), "last"))
+    same(sorted(query(t).split()), ["0", "ahead", "back", "last", "one"])

@@ -2,6 +2,7 @@
 
 import pathlib
 import subprocess
+import uuid
 
 from cases.volumes import mounted
 from notation import Refusal, case, eventually, has, merge, refused, same, table, y
@@ -58,6 +59,18 @@ def outcome(t, path):
         return status["phase"]
 
     return eventually(check)
+
+
+def stays_pending(t, cause):
+    """A new pod does not get the claim."""
+    t.pod("a", with_claim())
+
+    def check():
+        if t.get("pods/a")["status"]["phase"] != "Pending":
+            raise RuntimeError("the pod runs without its data")
+        has(str(t.items("events?fieldSelector=reason=FailedMount")), cause)
+
+    eventually(check)
 
 
 def release_retained(t):
@@ -159,11 +172,31 @@ def _(t):
     t.output("touch /v0/file", with_claim())
     remove(t, "pods/once")
     subprocess.run(["umount", directory], check=True)
-    t.pod("a", with_claim())
+    stays_pending(t, "is not mounted")
 
-    def check():
-        if t.get("pods/a")["status"]["phase"] != "Pending":
-            raise RuntimeError("the pod runs on the root disk")
-        has(str(t.items("events?fieldSelector=reason=FailedMount")), "is not mounted")
 
-    eventually(check)
+def delete_used_volume(t):
+    """Provisions a volume, writes to it and deletes it. Returns it and its claim as they were saved before that."""
+    claim = "persistentvolumeclaims/data"
+    t.create(claim, {"spec": y(CLAIM)})
+    t.output("touch /v0/file", with_claim())
+    path = f"persistentvolumes/{t.get(claim)['spec']['volumeName']}"
+    files = {each: saved(t, each) for each in (path, claim)}
+    remove(t, "pods/once", claim)
+    t.gone(path)
+    return files
+
+
+@case("volumes", "a restored claim gets no empty directory after 20,000 deletions", pace="serial", needs="our-cluster")
+def _(t):
+    files = delete_used_volume(t)
+    for _ in range(2):
+        # The node's records of other deletions.
+        newest = max(pathlib.Path("/var/lib").glob("**/created-volumes/deleted*"))
+        for _ in range(10_000):
+            (newest / f"pvc-{uuid.uuid4()}").touch()
+        delete_used_volume(t)
+    for path, file in files.items():
+        file["spec"].get("claimRef", {}).pop("uid", None)
+        t.create(path, file)
+    stays_pending(t, "is missing")

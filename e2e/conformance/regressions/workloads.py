@@ -4,7 +4,7 @@ import random
 import threading
 import time
 
-from notation import BOX, BOX2, Refusal, case, same, table
+from notation import BOX, BOX2, Refusal, case, eventually, refused, same, table
 
 SET = "statefulsets/web"
 
@@ -97,3 +97,27 @@ def _(t, method, suffix):
             same(len(left), 0)
         if left:
             t.delete(path, "gracePeriodSeconds: 0")
+
+
+@case("workloads", "a Job counts a finished pod that it adopts, although a second write would fail")
+def _(t):
+    t.output("true", "metadata.labels.app: once")
+    rule = "{apiGroups: [''], apiVersions: [v1], resources: [pods], operations: [UPDATE]}"
+    adds_only_finalizer = (
+        "has(object.metadata.finalizers) && !has(oldObject.metadata.finalizers)"
+        " && has(object.metadata.ownerReferences) == has(oldObject.metadata.ownerReferences)"
+    )
+    t.create(
+        f"validatingadmissionpolicies/{t.ns}",
+        f"spec: {{matchConstraints: {{resourceRules: [{rule}]}}, validations: [{{expression: <allowed>}}]}}",
+        allowed=f"!({adds_only_finalizer})",
+    )
+    scope = "matchResources: {namespaceSelector: {matchLabels: {case: <ns>}}}"
+    t.create(
+        f"validatingadmissionpolicybindings/{t.ns}", f"spec: {{policyName: <ns>, validationActions: [Deny], {scope}}}"
+    )
+    probe = "pods/once?dryRun=All", "metadata.finalizers: [example.com/probe]"
+    eventually(lambda: refused(422, "denied", lambda: t.patch(*probe)))
+    t.workload("jobs/once", "manualSelector: true, selector.matchLabels.app: once", "restartPolicy: Never", "true")
+    t.until("jobs/once", "status.conditions.Complete.status: 'True'")
+    same(t.names("pods"), ["once"])

@@ -210,3 +210,11 @@ eventually status_has '{.status.conditions[0].status} {.status.droppedLinesTotal
 kubectl get logdestinations
 kubectl delete logdestination search >/dev/null
 eventually on 1 "! $as_node get secret search"
+
+step 'a query warns that the disk of containerd is full'
+kubectl delete pods --field-selector spec.nodeName=n3 --all-namespaces >/dev/null
+on 3 'mount -t tmpfs -o X-mount.mkdir,size=64k small /var/log/pods'
+kubectl run flood --image="$IMAGE" --overrides='{"spec": {"nodeName": "n3", "hostNetwork": true}}' \
+    --command -- busybox sh -c 'seq 20000; exec sleep 9999' >/dev/null
+warns_of_full_disk() { [[ $(fairlead logs pod/flood 2>&1) == *"the runtime's disk was full"* ]]; }
+eventually warns_of_full_disk

@@ -18,3 +18,16 @@ on 1 "mkdir -p $MANIFESTS; cp joined.yaml marked.yaml plain.yaml wide.yaml $MANI
 eventually prints 1 "kubectl get configmaps -l saved -o jsonpath='{..name}'" 'marked-1 marked-2 plain wide'
 logs 1 joined.yaml
 logs 2 'the agent is ready'
+
+step "an edit of a Pod's repeated ports is reported"
+write_pod() {
+    cat >repeats.yaml <<END
+{apiVersion: v1, kind: Pod, metadata: {name: repeats, namespace: default},
+  spec: {containers: [{name: c, image: '$IMAGE', ports: [{containerPort: 53, name: a}, {containerPort: 53, name: $1}]}]}}
+END
+    on 1 "mv repeats.yaml $MANIFESTS"
+}
+write_pod b
+eventually prints 1 "kubectl get pod repeats -o jsonpath='{..ports[*].name}'" 'a b'
+write_pod c
+logs 1 'pod updates may not change fields'

@@ -39,6 +39,7 @@ func (driver) NodeGetCapabilities(context.Context, *csi.NodeGetCapabilitiesReque
 
 func (driver) NodePublishVolume(_ context.Context, request *csi.NodePublishVolumeRequest) (*csi.NodePublishVolumeResponse, error) {
 	if os.IsExist(os.Mkdir(request.TargetPath, 0o755)) {
+		fmt.Println("published again")
 		return &csi.NodePublishVolumeResponse{}, nil
 	}
 	return &csi.NodePublishVolumeResponse{}, syscall.Mount("tmpfs", request.TargetPath, "tmpfs", 0, "size=1m")
