@@ -25,7 +25,8 @@ fn main() -> std::io::Result<()> {
     builder().out_dir(folder(&out, "health")?).compile_protos(&["health/health.proto"], &["protos"])?;
     builder().out_dir(folder(&out, "kms")?).compile_protos(&["kms/kms.proto"], &["protos"])?;
     builder().out_dir(folder(&out, "peer")?).compile_protos(&["peer/peer.proto"], &["protos"])?;
-    ["etcd", "served", "health", "kms", "peer"]
+    builder().out_dir(folder(&out, "usage")?).compile_protos(&["usage/usage.proto"], &["protos"])?;
+    ["etcd", "served", "health", "kms", "peer", "usage"]
         .iter()
         .try_for_each(|name| share_unary::rewrite(&out.join(name), "crate::unary"))
 }

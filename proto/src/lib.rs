@@ -5,6 +5,7 @@
 //! bytes. Both are the same on the wire. `bytes` fields are [`bytes::Bytes`] throughout.
 //! Source: etcd `api/etcdserverpb/rpc.proto`, `api/mvccpb/kv.proto`, level 3.7.
 
+mod counts;
 pub mod encoded;
 pub mod gather;
 pub mod unary;
@@ -65,6 +66,12 @@ pub mod health {
 pub mod kms {
     #![allow(missing_docs, clippy::all, rustdoc::all)]
     include!(concat!(env!("OUT_DIR"), "/kms/v2.rs"));
+}
+
+/// What each client asks of a member, for `fairlead top`.
+pub mod usage {
+    #![allow(missing_docs, clippy::all, rustdoc::all)]
+    include!(concat!(env!("OUT_DIR"), "/usage/fairlead.usage.v1.rs"));
 }
 
 /// What members say to each other.

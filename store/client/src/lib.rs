@@ -61,6 +61,7 @@ pub use channel::{Channel, ConnectOptions};
 pub use cluster_check::FirstCluster;
 pub use error::{BoxError, Error};
 pub use fairlead_proto::etcd::{authpb, etcdserverpb as pb, mvccpb};
+pub use fairlead_proto::usage;
 pub use kv::RangeStream;
 pub use lease::{KeepAlive, Lost};
 pub use login::Credentials;

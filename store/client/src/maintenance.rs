@@ -8,10 +8,11 @@ use tonic::{Request, Status, Streaming};
 
 use fairlead_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
 use fairlead_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
+use fairlead_proto::usage::usage_client::UsageClient;
 
 use super::error::{Effect, Error};
 use super::pb::alarm_request::AlarmAction;
-use super::{Channel, Client, pb};
+use super::{Channel, Client, pb, usage};
 
 /// The metadata that requests a snapshot's format. A member that supports it repeats it in the response.
 const SNAPSHOT_FORMAT: &str = "fairlead-snapshot-format";
@@ -39,6 +40,16 @@ impl Client {
     pub async fn status(&self) -> Result<pb::StatusResponse, Error> {
         let send = |channel, request| async move { stub(channel).status(request).await };
         self.call(Effect::Read, pb::StatusRequest {}, send).await
+    }
+
+    /// What each client asks of a member. etcd, and Fairlead before 0.7, refuse this as `Unimplemented`.
+    ///
+    /// # Errors
+    /// As for [`Client::range`].
+    #[fairlead_task::compiled_once]
+    pub async fn flows(&self) -> Result<usage::FlowsResponse, Error> {
+        let send = |channel, request| async move { UsageClient::<Channel>::new(channel).flows(request).await };
+        self.call(Effect::Read, usage::FlowsRequest {}, send).await
     }
 
     /// The hash of a member's keys at a revision; 0 is the current one.

@@ -12,6 +12,7 @@ use tempfile::NamedTempFile;
 use super::agreement::{Vote, WISHES_PATH};
 use super::record::Owner;
 use super::{Time, restored};
+use crate::base::flow::Client;
 use crate::base::simulated;
 use crate::base::time::clock::Clock;
 use crate::offline::migration;
@@ -110,7 +111,7 @@ pub(super) fn owner(member: &str, data_dir: &std::path::Path) -> Owner {
 
 impl Running {
     async fn ask(&self, voter: u64) -> Option<Vote> {
-        let (node, sent) = (self.ctx.node.as_ref()?, self.own_time());
+        let (node, sent) = (&self.ctx.node, self.own_time());
         let response = node.post_to_peer(voter, WISHES_PATH, Vec::new(), RESPONSE_MAX).await.ok()?;
         Vote::decode(&response, sent, self.own_time())
     }
@@ -186,7 +187,8 @@ impl Host for Running {
 
     async fn propose(&self, record: Bytes) -> io::Result<()> {
         let proposal = Proposal::Cluster(member::Change::replace_archive_record(record));
-        match self.ctx.consensus.replicate(proposal, &Trace::default()).await.map(|reply| reply.answer) {
+        match self.ctx.consensus.replicate(proposal, &Client::Member, &Trace::default()).await.map(|reply| reply.answer)
+        {
             Ok(Answer::Cluster(member::Answer::Accepted)) => Ok(()),
             Ok(_) => Err(io::Error::other("the timeline's record has changed meanwhile")),
             Err(error) => Err(io::Error::other(format!("cannot agree on the timeline's record: {error}"))),

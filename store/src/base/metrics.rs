@@ -13,6 +13,7 @@ mod network;
 mod process;
 pub(crate) mod release;
 mod server;
+pub(crate) mod sharing;
 mod watch;
 
 pub use disk::Disk;
@@ -49,6 +50,7 @@ pub struct Metrics {
     /// `process_*`, `os_fd_*`.
     pub process: Process,
     pub(crate) release: release::Release,
+    pub(crate) sharing: sharing::Sharing,
     registry: Registry,
 }
 
@@ -73,6 +75,7 @@ impl Metrics {
             grpc: Grpc::register(&registry, level)?,
             process: Process::register(&registry)?,
             release: release::Release::register(&registry)?,
+            sharing: sharing::Sharing::register(&registry)?,
             registry,
         })
     }

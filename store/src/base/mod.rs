@@ -4,6 +4,7 @@ pub mod config;
 #[cfg(feature = "failpoints")]
 pub mod failpoints;
 pub(crate) mod files;
+pub(crate) mod flow;
 pub mod metrics;
 #[cfg(test)]
 pub(crate) mod model_check;
@@ -13,3 +14,4 @@ pub(crate) mod record;
 pub mod shell;
 pub mod simulated;
 pub mod time;
+pub(crate) mod turns;

@@ -94,6 +94,14 @@ pub enum Bug {
     VersionNotCounted,
     /// appends-at-peers-pace: the transport polls openraft's request stream, and stops when the follower stops reading.
     AppendsAtPeersPace,
+    /// turns-by-arrival: waiting writes are served in the order of their arrival, whoever sent them.
+    TurnsByArrival,
+    /// new-flows-first: a flow that begins to wait comes before all that have waited.
+    NewFlowsFirst,
+    /// charges-forgotten: a compaction forgets who has taken the reserve above the quota.
+    ChargesForgotten,
+    /// tombstones-charged: deletes use up the reserve above the quota.
+    TombstonesCharged,
 }
 
 impl Bug {
@@ -142,6 +150,10 @@ impl Bug {
         ("copy-continues-timeline", Bug::CopyContinuesTimeline),
         ("version-not-counted", Bug::VersionNotCounted),
         ("appends-at-peers-pace", Bug::AppendsAtPeersPace),
+        ("turns-by-arrival", Bug::TurnsByArrival),
+        ("new-flows-first", Bug::NewFlowsFirst),
+        ("charges-forgotten", Bug::ChargesForgotten),
+        ("tombstones-charged", Bug::TombstonesCharged),
     ];
 }
 

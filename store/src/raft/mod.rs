@@ -22,6 +22,8 @@ mod writes;
 #[cfg(test)]
 mod cluster_test;
 #[cfg(test)]
+pub(crate) use cluster_test::harness::idle_node;
+#[cfg(test)]
 mod leader_test;
 #[cfg(test)]
 mod peer_test;

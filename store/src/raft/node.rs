@@ -24,6 +24,7 @@ use super::reads::Reads;
 use super::storage::Replica;
 use super::storage::receiving::Inbox;
 use super::writes::Writes;
+use crate::base::flow::Client;
 use crate::state::apply::{Proposal, Reply};
 use crate::state::command::Command;
 use crate::state::command::Unserved;
@@ -194,12 +195,12 @@ impl std::ops::Deref for Handle {
 
 #[tonic::async_trait]
 impl Consensus for Handle {
-    async fn replicate(&self, proposal: Proposal, trace: &Trace) -> Result<Reply, Unserved> {
+    async fn replicate(&self, proposal: Proposal, client: &Client, trace: &Trace) -> Result<Reply, Unserved> {
         // A restored member ends if the old cluster calls before it has published itself.
         if !matches!(proposal, Proposal::Command(Command::MemberPublish { .. })) {
             self.confirmed().await?;
         }
-        self.writes.submit(proposal, trace).await
+        self.writes.submit(proposal, client, trace).await
     }
 
     fn cluster_version(&self) -> u32 {

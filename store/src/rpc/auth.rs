@@ -49,9 +49,6 @@ impl AuthService {
 
     /// Returns the response's header and the entry's index.
     async fn propose(&self, identity: Option<Identity>, operation: Operation) -> Result<(Header, u64), Status> {
-        if self.ctx.node.is_none() {
-            return Err(Status::unimplemented("fairlead: auth needs a member that a Store has built"));
-        }
         let name = match &operation {
             Operation::UserAdd(r) => &r.name[..],
             Operation::RoleAdd(r) => &r.name[..],

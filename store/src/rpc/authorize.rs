@@ -35,7 +35,9 @@ pub(crate) fn rule(service: &str, method: &str) -> Rule {
         // `unary::alarm` requires root for a change.
         ("etcdserverpb.Cluster", "MemberList") | ("etcdserverpb.Maintenance", "Alarm" | "Status") => Rule::AnyUser,
         ("etcdserverpb.Maintenance", "Snapshot") => Rule::Backup,
-        ("etcdserverpb.Maintenance", "Defragment" | "Hash" | "HashKV") => Rule::RootLocal,
+        ("etcdserverpb.Maintenance", "Defragment" | "Hash" | "HashKV") | ("fairlead.usage.v1.Usage", "Flows") => {
+            Rule::RootLocal
+        }
         _ => Rule::Root,
     }
 }

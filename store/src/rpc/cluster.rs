@@ -10,7 +10,7 @@ use fairlead_proto::served::etcdserverpb as pb;
 use pb::cluster_server::Cluster;
 use tonic::{Request, Response, Status};
 
-pub(super) use self::change::{node, require_version};
+pub(super) use self::change::require_version;
 use super::Context;
 use crate::base::config::Url;
 use crate::state::member::Seat;

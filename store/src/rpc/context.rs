@@ -6,11 +6,12 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use fairlead_proto::served::etcdserverpb as pb;
 use futures::{Stream, StreamExt as _};
 use rand::RngExt;
 use rand::rngs::StdRng;
-use tokio::sync::{Mutex, Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tokio_util::task::TaskTracker;
@@ -20,9 +21,11 @@ use self::stopping::Stopping;
 use super::durations::Durations;
 use super::joining::Hold;
 use super::leaderless::LeaderWait;
+use super::sharing::{Origin, Sharing};
 use super::snapshot_stream::Snapshots;
 use super::status::STOPPED;
 use crate::base::config::Config;
+use crate::base::flow;
 use crate::base::metrics::Metrics;
 use crate::base::simulated;
 use crate::raft::{Consensus, Handle};
@@ -31,7 +34,7 @@ use crate::state::apply::Tables;
 use crate::state::auth::{self, Access, Auth, Credentials};
 use crate::state::member::Members;
 use crate::state::mvcc::{Mvcc, Ranged, View};
-use crate::state::quota::Quota;
+use crate::state::quota::{Quota, Writers};
 use crate::state::watch::Hub;
 use crate::storage::disk::Reserve;
 
@@ -47,8 +50,10 @@ pub(crate) struct Limits {
     pub txn_ops_max: usize,
     /// Keys that a later chunk of a RangeStream may read on the runtime's own threads; a larger one goes to the blocking threads.
     pub read_inline_keys_max: i64,
-    /// Such larger reads at once; more of them wait their turn.
-    pub reads_large_inflight_max: usize,
+    /// Such larger reads of one flow at once; more of them wait their turn.
+    pub ranges_per_flow_max: usize,
+    /// A client with so many bytes of large responses unsent starts no further large read.
+    pub unsent_bytes_max: usize,
     /// A unary call that takes longer is logged (`--warning-unary-request-duration`; etcd's default 300 ms).
     pub slow_request: Duration,
     /// `--election-timeout` (etcd's default 1 s): without a leader for three of them, calls that need one are refused.
@@ -61,7 +66,8 @@ impl Default for Limits {
             request_bytes_max: 1_572_864,
             txn_ops_max: 128,
             read_inline_keys_max: 64,
-            reads_large_inflight_max: 32,
+            ranges_per_flow_max: 4,
+            unsent_bytes_max: 256 << 20,
             slow_request: Duration::from_millis(300),
             election_timeout: Duration::from_secs(1),
         }
@@ -92,11 +98,17 @@ impl Limits {
 pub(crate) trait Leases: Send + Sync + 'static {
     /// Their ids, by expiry.
     fn ids_by_expiry(&self) -> Vec<i64>;
+
+    fn count(&self) -> usize;
 }
 
 impl Leases for Tables {
     fn ids_by_expiry(&self) -> Vec<i64> {
         self.lessor.lock().expect("no holder panics").ids_by_expiry()
+    }
+
+    fn count(&self) -> usize {
+        self.lessor.lock().expect("no holder panics").len()
     }
 }
 
@@ -106,8 +118,8 @@ pub(crate) struct Parts {
     pub config: Config,
     /// Users, roles and tokens.
     pub auth: Auth,
-    /// This member's Raft node. `None` in the services' unit tests, which change neither members nor users.
-    pub node: Option<Handle>,
+    /// This member's Raft node.
+    pub node: Handle,
     /// The replicated log.
     pub consensus: Arc<dyn Consensus>,
     /// The key space.
@@ -124,6 +136,8 @@ pub(crate) struct Parts {
     pub alarms: Alarms,
     /// How large the state may grow.
     pub quota: Quota,
+    /// Which prefixes were written lately.
+    pub writers: Writers,
     /// What is kept free of the device.
     pub disk: Reserve,
     /// Bounds.
@@ -138,8 +152,7 @@ pub(crate) struct Parts {
 
 struct Shared {
     parts: Parts,
-    reads_large: Arc<Semaphore>,
-    raising_no_space: Mutex<()>,
+    sharing: Sharing,
     tasks: TaskTracker,
     /// Until when serializable reads are held; `None`: they are not.
     held_until: watch::Sender<Option<Instant>>,
@@ -157,38 +170,32 @@ pub(crate) struct Context {
     shared: Arc<Shared>,
     /// Of the call that this clone serves.
     caller: Credentials,
+    origin: Origin,
 }
 
 impl Context {
     /// Shares `parts`.
     #[must_use]
     pub(crate) fn new(parts: Parts) -> Context {
-        let reads_large = Semaphore::new(parts.limits.reads_large_inflight_max);
-        let (raising_no_space, tasks, held_until) = (Mutex::new(()), TaskTracker::new(), watch::Sender::new(None));
-        let (ready, durations) = (CancellationToken::new(), Durations::new(&parts.metrics));
-        let hold = Hold::new(parts.node.is_some());
-        let (leader_wait, stopping) = (LeaderWait::new(parts.consensus.watch_leader()), Stopping::new(&parts.shutdown));
-        Context {
-            shared: Arc::new(Shared {
-                parts,
-                reads_large: Arc::new(reads_large),
-                raising_no_space,
-                tasks,
-                held_until,
-                ready,
-                durations,
-                hold,
-                leader_wait,
-                stopping,
-            }),
-            caller: Credentials::default(),
-        }
+        let shared = Shared {
+            sharing: Sharing::new(&parts.limits),
+            tasks: TaskTracker::new(),
+            held_until: watch::Sender::new(None),
+            ready: CancellationToken::new(),
+            durations: Durations::new(&parts.metrics),
+            hold: Hold::new(),
+            leader_wait: LeaderWait::new(parts.consensus.watch_leader()),
+            stopping: Stopping::new(&parts.shutdown),
+            parts,
+        };
+        Context { shared: Arc::new(shared), caller: Credentials::default(), origin: Origin::default() }
     }
 
     /// A context whose reads and writes are authorized as the sender of `request`.
     pub(super) fn for_caller<T>(&self, request: &tonic::Request<T>) -> Context {
         let caller = Credentials::of(request.metadata().as_ref(), request.extensions());
-        Context { shared: Arc::clone(&self.shared), caller }
+        let origin = Origin::of(self.auth.claimed_name(&caller), request.extensions());
+        Context { shared: Arc::clone(&self.shared), caller, origin }
     }
 
     /// The same caller for a call that lasts. Its token is not looked at again, and its user's rights always are.
@@ -197,7 +204,7 @@ impl Context {
     }
 
     pub(super) fn with_caller(&self, caller: Credentials) -> Context {
-        Context { shared: Arc::clone(&self.shared), caller }
+        Context { shared: Arc::clone(&self.shared), caller, origin: self.origin.clone() }
     }
 
     /// Ends `responses` with an error as soon as the caller no longer passes `check`.
@@ -220,7 +227,7 @@ impl Context {
 
     /// On a member that is still starting, catches up before auth is taken to be off.
     pub(super) async fn confirm_auth_state(&self) -> Result<(), Status> {
-        if self.node.is_some() && !self.auth.is_enabled() && !self.shared.ready.is_cancelled() {
+        if !self.auth.is_enabled() && !self.shared.ready.is_cancelled() {
             self.consensus.read_barrier().await?;
         }
         Ok(())
@@ -230,7 +237,7 @@ impl Context {
     /// has, so that it can be backed up after a disaster.
     pub(crate) async fn confirm_state_is_whole(&self) -> Result<(), Status> {
         self.reads_released().await;
-        if self.node.is_none() || self.shared.ready.is_cancelled() || self.has_served() {
+        if self.shared.ready.is_cancelled() || self.has_served() {
             return Ok(());
         }
         Err(Status::unavailable("fairlead: this member has not caught up with its cluster yet"))
@@ -262,20 +269,20 @@ impl Context {
     /// As [`read`](Context::read), with the caller's permissions. They are taken after the view, so they are not older.
     pub(super) async fn read_as_caller<T: Send + 'static>(
         &self,
-        large: bool,
+        scanned: Option<Bytes>,
         f: impl FnOnce(&View<'_>, &Access) -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
-        if !large {
+        if scanned.is_none() {
             let _open = Open::new(&self.metrics);
             return self.mvcc.read(|view| f(view, &self.access()?));
         }
         let ctx = self.clone();
-        self.read(true, move |view| f(view, &ctx.access()?)).await?
+        self.read(scanned, move |view| f(view, &ctx.access()?)).await?
     }
 
     /// Reads a range that the caller may read; returns the view's revision with it.
     pub(super) async fn read_range(&self, large: bool, r: pb::RangeRequest) -> Result<(i64, Ranged), Status> {
-        self.read_as_caller(large, move |view, access| {
+        self.read_as_caller(large.then(|| flow::shared_prefix(&r.key)), move |view, access| {
             access.read(&r.key, &r.range_end)?;
             Ok((view.revision(), view.range(&r)?))
         })
@@ -311,7 +318,8 @@ impl Context {
         tokio::time::timeout_at(until, held.wait_for(Option::is_none)).await.ok();
     }
 
-    /// Reads on a view of now: here where the read is small, on a blocking thread where it is large.
+    /// Reads on a view of now: here if the read is small. A large one names the prefix that it `scanned`, and runs on a
+    /// blocking thread when the turn of that flow has come.
     ///
     /// # Errors
     /// Where the member is stopping.
@@ -320,18 +328,21 @@ impl Context {
     /// A dropped large read runs to its end and its answer is lost.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
-        large: bool,
+        scanned: Option<Bytes>,
         f: impl FnOnce(&View<'_>) -> T + Send + 'static,
     ) -> Result<T, Status> {
         let open = Open::new(&self.metrics);
-        if !large {
-            return Ok(self.mvcc.read(f));
-        }
-        let turn = Arc::clone(&self.shared.reads_large).acquire_owned().await.map_err(|_| STOPPED)?;
-        let mvcc = self.mvcc.clone();
+        let Some(prefix) = scanned else { return Ok(self.mvcc.read(f)) };
+        let flow = self.flow(prefix);
+        // Boxed, so that the wait does not enlarge the future of every small read.
+        let turn = Box::pin(self.turn_to_read(&flow)).await;
+        let shared = Arc::clone(&self.shared);
         let read = simulated::blocking(move || {
             let _held = (open, turn);
-            mvcc.read(f)
+            let begun = std::time::Instant::now();
+            let result = shared.parts.mvcc.read(f);
+            shared.sharing.accounts.count(&flow, |counts| counts.read_micros += begun.elapsed().as_micros() as u64);
+            result
         });
         read.await.map_err(|error| if error.is_panic() { Status::internal("a read panicked") } else { STOPPED.into() })
     }
@@ -355,9 +366,13 @@ impl Context {
         }
     }
 
-    /// Held while the NOSPACE alarm is being raised.
-    pub(super) fn raising_no_space(&self) -> &Mutex<()> {
-        &self.shared.raising_no_space
+    pub(super) fn sharing(&self) -> &Sharing {
+        &self.shared.sharing
+    }
+
+    /// Where the call comes from. Without a caller, that is this member.
+    pub(super) fn origin(&self) -> &Origin {
+        &self.origin
     }
 }
 

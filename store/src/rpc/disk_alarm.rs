@@ -1,8 +1,8 @@
 //! The alarm that follows the disk of a cluster's only voter. With several, their leader decides (`raft::leadership`).
 //!
 //! Promises: while that disk is low, the NOSPACE alarm of this member is active. It is taken back when there is room again
-//! or another voter, but only if it was raised here for the disk and the
-//! quota is not the reason too: what a person must decide stays a person's.
+//! or another voter, but only if it was raised here for the disk. If the quota is exceeded too, it becomes the
+//! quota's alarm (`sharing`).
 //! An empty file records that the disk was the reason, so that this also holds after a restart. The leader clears the NOSPACE
 //! alarms of removed members; if the quota was their reason, the next write raises another.
 //! Does not: ask the disk (`disk` does), or refuse anything (`admission` and apply do).
@@ -68,12 +68,12 @@ async fn follow_disk(ctx: &Context, directory: Option<&Path>) {
 fn is_only_voter(ctx: &Context) -> bool {
     let (me, seats) = (ctx.consensus.status().member, ctx.members.roster().seats);
     let voters = seats.iter().filter(|(_, seat)| !seat.learner).map(|(id, _)| *id);
-    ctx.node.is_none() || voters.eq([me]) || planted::is(Bug::OneDiskAlarms)
+    voters.eq([me]) || planted::is(Bug::OneDiskAlarms)
 }
 
 /// Raises the alarm even if the marker cannot be written yet. Returns whether both are done.
 async fn raise(ctx: &Context, directory: Option<&Path>) -> bool {
-    let marked = mark(directory, true).await;
+    let marked = mark(directory.map(|it| it.join(MARKER)), true).await;
     set(ctx, true).await && marked
 }
 
@@ -86,17 +86,19 @@ async fn clear(ctx: &Context, directory: Option<&Path>) -> bool {
     let reserve = ctx.disk.clone();
     let has_space =
         directory.is_none() || matches!(simulated::blocking(move || reserve.check()).await, Ok(Ok((false, _))));
-    (has_space || !is_only_voter(ctx)) && set(ctx, false).await && mark(directory, false).await
+    (has_space || !is_only_voter(ctx))
+        && set(ctx, false).await
+        && mark(directory.map(|it| it.join(MARKER)), false).await
 }
 
-/// Creates or removes the marker durably, and returns whether that succeeded.
-async fn mark(directory: Option<&Path>, exists: bool) -> bool {
-    let Some(directory) = directory.map(Path::to_owned) else { return true };
+/// Creates or removes a marker durably, and returns whether that succeeded.
+pub(super) async fn mark(path: Option<PathBuf>, exists: bool) -> bool {
+    let Some(path) = path else { return true };
     let marked = simulated::blocking(move || {
-        let path = directory.join(MARKER);
+        let directory = path.parent().expect("a marker is in a directory");
         let changed = match if exists { fs::write(&path, "") } else { fs::remove_file(&path) } {
             Err(error) if exists || error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => File::open(&directory).and_then(|directory| directory.sync_all()),
+            _ => File::open(directory).and_then(|directory| directory.sync_all()),
         };
         changed.inspect_err(|error| {
             tracing::warn!(path = %path.display(), %error, "failed to record the reason of the NOSPACE alarm; retrying");
@@ -141,7 +143,8 @@ async fn set(ctx: &Context, raise: bool) -> bool {
     if raise == ctx.alarms.is_active(member_id, alarm) {
         return true;
     }
-    if !raise && ctx.quota.exceeded(ctx.mvcc.sizes().total) {
+    if !raise && ctx.quota.exceeded(ctx.size()) {
+        drop(ctx.sharing().quota_alarm.adopt(ctx).await);
         return true;
     }
     let action = if raise { AlarmAction::Activate } else { AlarmAction::Deactivate };
@@ -160,12 +163,20 @@ async fn set(ctx: &Context, raise: bool) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rpc::testing::{MEMBER, context_with, settle};
+    use crate::rpc::Parts;
+    use crate::rpc::testing::{self, MEMBER, Single, settle};
     use crate::state::command::Unserved;
     use crate::state::quota::Quota;
     use crate::storage::disk::Reserve;
 
     const NOSPACE: pb::AlarmType = pb::AlarmType::Nospace;
+
+    /// Of a cluster's only voter.
+    fn context_with(change: impl FnOnce(&mut Parts)) -> (Context, std::sync::Arc<Single>) {
+        let (ctx, single) = testing::context_with(change);
+        ctx.members.change_roster(|roster| roster.seats.insert(MEMBER, Default::default()).is_none());
+        (ctx, single)
+    }
 
     #[tokio::test]
     async fn the_alarm_follows_the_disk_also_when_the_first_try_fails() {

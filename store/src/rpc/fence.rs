@@ -40,7 +40,6 @@ impl Context {
 
 /// Returns once the fence is as wanted, as of a moment during the call.
 pub(crate) async fn change(ctx: &Context, is_set: bool) -> Result<(), Status> {
-    super::cluster::node(ctx)?;
     ctx.consensus.read_barrier().await?;
     let current = ctx.members.fence().get();
     if current.is_set() != is_set {

@@ -19,32 +19,22 @@ pub(super) fn needs_apply(path: &str) -> bool {
 impl Context {
     /// Rejects a request that would wait in vain for this member's apply.
     pub(super) fn require_progress(&self) -> Result<(), Status> {
-        match &self.node {
-            Some(node) if node.is_left_behind() => Err(TRY_ANOTHER_MEMBER.into()),
-            _ => Ok(()),
-        }
+        if self.node.is_left_behind() { Err(TRY_ANOTHER_MEMBER.into()) } else { Ok(()) }
     }
 
     /// Resolves once [`Context::require_progress`] fails.
     pub(super) async fn left_behind(self) {
-        match &self.node {
-            Some(node) => node.left_behind().await,
-            None => std::future::pending().await,
-        }
-    }
-
-    fn full_voters(&self) -> Option<Vec<u64>> {
-        self.node.as_ref()?.full_voters()
+        self.node.left_behind().await;
     }
 
     /// Whether growth would use up the reserve of a disk that the quorum needs.
     pub(super) fn lacks_space(&self) -> bool {
-        self.full_voters().map_or_else(|| self.disk.low(), |full| !full.is_empty())
+        self.node.full_voters().map_or_else(|| self.disk.low(), |full| !full.is_empty())
     }
 
     /// The stored alarms, and NOSPACE for the voters whose disks stop growth.
     pub(crate) fn active_alarms(&self) -> Vec<pb::AlarmMember> {
-        let full = self.full_voters().into_iter().flatten();
+        let full = self.node.full_voters().into_iter().flatten();
         let unlisted = full.filter(|id| !self.alarms.is_active(*id, pb::AlarmType::Nospace));
         let mut alarms = self.alarms.list();
         alarms.extend(unlisted.map(|member_id| pb::AlarmMember { member_id, alarm: pb::AlarmType::Nospace.into() }));

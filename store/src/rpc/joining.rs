@@ -13,7 +13,7 @@ use super::Context;
 use super::fitness::TRY_ANOTHER_MEMBER;
 
 /// Methods that can be served without a quorum. Where that depends on the request, the service calls [`Context::joined`].
-const LOCAL_METHODS: [&str; 11] = [
+const LOCAL_METHODS: [&str; 12] = [
     "/etcdserverpb.Maintenance/Status",
     "/etcdserverpb.Maintenance/Hash",
     "/etcdserverpb.Maintenance/HashKV",
@@ -23,6 +23,7 @@ const LOCAL_METHODS: [&str; 11] = [
     "/etcdserverpb.KV/Range",
     "/etcdserverpb.KV/RangeStream",
     "/etcdserverpb.KV/Txn",
+    "/fairlead.usage.v1.Usage/Flows",
     "/grpc.health.v1.Health/Check",
     "/grpc.health.v1.Health/Watch",
 ];
@@ -39,12 +40,8 @@ pub(crate) struct Hold {
 }
 
 impl Hold {
-    pub(super) fn new(is_on: bool) -> Hold {
-        let hold = Hold { is_on: AtomicBool::new(true), released: CancellationToken::new() };
-        if !is_on {
-            hold.release();
-        }
-        hold
+    pub(super) fn new() -> Hold {
+        Hold { is_on: AtomicBool::new(true), released: CancellationToken::new() }
     }
 
     pub(super) fn is_on(&self) -> bool {
@@ -56,7 +53,7 @@ impl Hold {
         self.released.child_token()
     }
 
-    fn release(&self) {
+    pub(super) fn release(&self) {
         self.is_on.store(false, Ordering::Release);
         self.released.cancel();
     }

@@ -14,6 +14,7 @@ use futures::stream::BoxStream;
 use pb::kv_server::Kv;
 use pb::range_request::{SortOrder, SortTarget};
 use pb::request_op::Request as Op;
+use prost::Message as _;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
@@ -22,7 +23,8 @@ use super::phases::{Phase, Phases};
 use super::range_stream::{self, Chunks};
 use super::status::{NOT_SUPPORTED_FOR_LEARNER, STOPPED};
 use super::{Context, spliced, validate};
-use crate::state::command::{Command, Outcome};
+use crate::base::flow;
+use crate::state::command::{Command, Outcome, txn_prefix};
 use crate::state::mvcc::{Ranged, Spliced};
 use crate::state::quota;
 
@@ -66,11 +68,14 @@ impl KvService {
         }
         phases.enter(Phase::Read);
         let begun = Instant::now();
+        let prefix = flow::shared_prefix(&r.key);
         let ranged = if is_large(&r) {
             self.begin_large_range(r).await.and_then(|(revision, ranged, rest)| {
                 let (rest, ended) = rest.unzip();
                 *reading = ended.map(|ended| (begun, ended));
-                spliced::range(self.ctx.header(revision), ranged, rest)
+                let bytes = spliced::record_bytes(&ranged, rest.as_ref());
+                self.ctx.count_read(prefix, bytes);
+                Ok(self.ctx.until_sent(bytes, spliced::range(self.ctx.header(revision), ranged, rest)?))
             })
         } else {
             let answer = |(revision, ranged): (i64, Ranged)| pb::RangeResponse {
@@ -79,7 +84,8 @@ impl KvService {
                 more: ranged.more,
                 count: ranged.count,
             };
-            self.ctx.read_range(false, r).await.map(answer).map(Response::new)
+            let read = self.ctx.read_range(false, r).await.map(answer);
+            read.inspect(|it| self.ctx.count_read(prefix, it.kvs.iter().map(|kv| kv.0.len()).sum())).map(Response::new)
         };
         if reading.is_none() {
             self.ctx.durations().read(ranged.is_ok(), begun.elapsed());
@@ -93,7 +99,7 @@ impl KvService {
         r: pb::RangeRequest,
     ) -> Result<(i64, Spliced, Option<(spliced::Rest, Ended)>), Status> {
         let (tell, told) = oneshot::channel();
-        let read = self.ctx.read_as_caller(true, move |view, access| {
+        let read = self.ctx.read_as_caller(Some(flow::shared_prefix(&r.key)), move |view, access| {
             access.read(&r.key, &r.range_end)?;
             let (ranged, postponed) = view.begin_range(&r)?;
             if postponed.bytes() == 0 {
@@ -114,7 +120,7 @@ impl KvService {
         }
     }
 
-    async fn read_txn(&self, r: pb::TxnRequest, phases: &mut Phases) -> Result<pb::TxnResponse, Status> {
+    async fn read_txn(&self, r: pb::TxnRequest, phases: &mut Phases) -> Result<Response<pb::TxnResponse>, Status> {
         if is_serializable(&r) {
             self.ctx.reads_released().await;
         } else {
@@ -124,7 +130,8 @@ impl KvService {
         phases.enter(Phase::Read);
         let large = ranges(&r).any(|range| range.is_some_and(is_large))
             || r.compare.iter().any(|compare| !compare.range_end.is_empty());
-        let read = self.ctx.read_as_caller(large, move |view, access| {
+        let prefix = txn_prefix(&r);
+        let read = self.ctx.read_as_caller(large.then(|| prefix.clone()), move |view, access| {
             access.txn(&r)?;
             Ok((view.revision(), view.txn(&r)?))
         });
@@ -135,7 +142,10 @@ impl KvService {
         if response.responses.len() > 1 {
             mvcc.txn_total.inc();
         }
-        Ok(pb::TxnResponse { header: Some(self.ctx.header(revision)), ..response })
+        let bytes = response.encoded_len();
+        self.ctx.count_read(prefix, bytes);
+        let response = Response::new(pb::TxnResponse { header: Some(self.ctx.header(revision)), ..response });
+        Ok(if large { self.ctx.until_sent(bytes, response) } else { response })
     }
 
     async fn compacted(&self, r: pb::CompactionRequest, phases: &mut Phases) -> Result<pb::CompactionResponse, Status> {
@@ -177,7 +187,7 @@ impl Kv for KvService {
             return Err(NOT_SUPPORTED_FOR_LEARNER.into());
         }
         validate::range(&r)?;
-        let mut phases = Phases::start(&self.ctx, "Range", &r.key);
+        let mut phases = Phases::start(&call.ctx, "Range", &r.key);
         let mut reading = None;
         let result = call.ranged(r, &mut phases, &mut reading).await;
         self.ctx.metrics.mvcc.range_total.inc();
@@ -207,18 +217,19 @@ impl Kv for KvService {
         self.ctx.metrics.mvcc.range_total.inc();
         call.ctx.access()?.read(&r.key, &r.range_end)?;
         let (ctx, key, range_end) = (call.ctx.lasting(), r.key.clone(), r.range_end.clone());
-        let chunks = if is_natural(&r) {
-            Chunks::new(ctx.clone(), r).into_stream().boxed()
+        let (chunks, held_bytes) = if is_natural(&r) {
+            (Chunks::new(ctx.clone(), r).into_stream().boxed(), 0)
         } else {
-            range_stream::sorted(&ctx, r).await?.boxed()
+            range_stream::sorted(&ctx, r).await.map(|(chunks, bytes)| (chunks.boxed(), bytes))?
         };
-        Ok(Response::new(ctx.while_permitted(chunks, move |access| access.read(&key, &range_end)).boxed()))
+        let permitted = ctx.while_permitted(chunks, move |access| access.read(&key, &range_end));
+        Ok(ctx.until_sent(held_bytes, Response::new(permitted.boxed())))
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
         let (call, r) = self.for_caller(request);
         validate::put(&r)?;
-        let mut phases = Phases::start(&self.ctx, "Put", &r.key);
+        let mut phases = Phases::start(&call.ctx, "Put", &r.key);
         let cost = quota::put_cost(&r);
         let result = match call.write(Command::Put(r), cost, &mut phases).await {
             Ok((revision, Outcome::Put(response))) => {
@@ -237,7 +248,7 @@ impl Kv for KvService {
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
         let (call, r) = self.for_caller(request);
         validate::delete_range(&r)?;
-        let mut phases = Phases::start(&self.ctx, "DeleteRange", &r.key);
+        let mut phases = Phases::start(&call.ctx, "DeleteRange", &r.key);
         let result = match call.write(Command::DeleteRange(r), 0, &mut phases).await {
             Ok((revision, Outcome::DeleteRange(response))) => {
                 Ok(pb::DeleteRangeResponse { header: Some(self.ctx.header(revision)), ..response })
@@ -251,7 +262,6 @@ impl Kv for KvService {
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
         let wants_ticket = request_id::wants_ticket(&request);
-        let respond = |response| self.ctx.with_ticket(wants_ticket, Response::new(response));
         let (call, mut r) = self.for_caller(request);
         let id = request_id::take(&mut r);
         validate::txn(&r, self.ctx.limits.txn_ops_max)?;
@@ -262,13 +272,13 @@ impl Kv for KvService {
                     self.joined_for(range).await?;
                 }
             }
-            let mut phases = Phases::start(&self.ctx, "ReadonlyTxn", &first_key);
+            let mut phases = Phases::start(&call.ctx, "ReadonlyTxn", &first_key);
             let result = call.read_txn(r, &mut phases).await;
             phases.finish(&result);
-            return result.map(respond);
+            return result.map(|response| self.ctx.with_ticket(wants_ticket, response));
         }
         self.ctx.joined().await?;
-        let mut phases = Phases::start(&self.ctx, "Txn", &first_key);
+        let mut phases = Phases::start(&call.ctx, "Txn", &first_key);
         let written = if let Some(id) = id {
             phases.enter(Phase::Propose);
             call.ctx.txn_once(id, r, phases.trace()).await
@@ -285,15 +295,16 @@ impl Kv for KvService {
             Err(status) => Err(status),
         };
         phases.finish(&result);
-        result.map(respond)
+        result.map(|response| self.ctx.with_ticket(wants_ticket, Response::new(response)))
     }
 
     async fn compact(
         &self,
         request: Request<pb::CompactionRequest>,
     ) -> Result<Response<pb::CompactionResponse>, Status> {
-        let mut phases = Phases::start(&self.ctx, "Compaction", b"");
-        let result = self.compacted(request.into_inner(), &mut phases).await;
+        let (call, r) = self.for_caller(request);
+        let mut phases = Phases::start(&call.ctx, "Compaction", b"");
+        let result = call.compacted(r, &mut phases).await;
         phases.finish(&result);
         result.map(Response::new)
     }

@@ -23,6 +23,7 @@ use tower::{Layer, Service};
 use super::Context;
 use super::authorize::{self, Gate};
 use super::body::{Answered, Asked, code_in};
+use super::sharing::Held;
 use super::status::{DEADLINE_EXCEEDED, INVALID_CLIENT_API_VERSION, NO_LEADER, NOT_SUPPORTED_FOR_LEARNER};
 use super::{deadline, gzip, joining, spliced};
 use crate::base::metrics::{Method, MethodMetrics, Shape};
@@ -32,7 +33,7 @@ use crate::base::net::{Connection, Remote};
 const CLIENT_VERSIONS_MAX: usize = 64;
 
 /// Methods that a learner serves; of Range only serializable ones, which `kv` checks.
-const SERVED_BY_LEARNERS: [&str; 7] = [
+const SERVED_BY_LEARNERS: [&str; 8] = [
     "/etcdserverpb.Maintenance/Status",
     "/etcdserverpb.Maintenance/HashKV",
     "/etcdserverpb.Maintenance/Snapshot",
@@ -40,6 +41,7 @@ const SERVED_BY_LEARNERS: [&str; 7] = [
     "/grpc.health.v1.Health/Check",
     "/grpc.health.v1.Health/Watch",
     "/etcdserverpb.Auth/AuthStatus",
+    "/fairlead.usage.v1.Usage/Flows",
 ];
 
 /// Wraps the gRPC services.
@@ -200,7 +202,8 @@ impl CallLayer {
                     }
                 },
             };
-            let response = spliced::restore(answer?);
+            let mut response = spliced::restore(answer?);
+            call.unsent = response.extensions_mut().remove();
             match code_in(response.headers()) {
                 Some(code) => {
                     call.end(code);
@@ -284,6 +287,8 @@ pub(super) struct Call {
     begun: std::time::Instant,
     in_handler: bool,
     ended: bool,
+    /// Counts a large response until its body is dropped.
+    unsent: Option<Arc<Held>>,
     /// A planned stop waits for it.
     _accepted: Option<TaskTrackerToken>,
 }
@@ -293,7 +298,15 @@ impl Call {
         method.started.inc();
         let counters = Counters { method: method.clone(), ctx: ctx.clone() };
         let accepted = (method.method.shape != Shape::BidiStream).then(|| ctx.stopping().calls.token());
-        Call { counters, remote, begun: std::time::Instant::now(), in_handler: true, ended: false, _accepted: accepted }
+        Call {
+            counters,
+            remote,
+            begun: std::time::Instant::now(),
+            in_handler: true,
+            ended: false,
+            unsent: None,
+            _accepted: accepted,
+        }
     }
 
     /// Logs a unary call whose handler was slow, once. The time that the client takes to read the response is left out.

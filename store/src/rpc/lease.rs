@@ -21,6 +21,7 @@ use super::kv::mismatched;
 use super::leaderless::leaderless;
 use super::phases::{Phase, Phases};
 use super::status::{LEASE_TTL_TOO_LARGE, NO_LEADER, STOPPED};
+use crate::base::flow;
 use crate::state::auth::{self, Access};
 use crate::state::command::{Command, Outcome, Refusal};
 use crate::state::lease::TTL_MAX;
@@ -92,7 +93,7 @@ impl LeaseService {
         if r.keys {
             // The time is the leader's; the keys are read here, and must not be older.
             self.ctx.consensus.read_barrier().await?;
-            let read = self.ctx.read_as_caller(true, move |view, access| {
+            let read = self.ctx.read_as_caller(Some(flow::LEASES), move |view, access| {
                 let keys = view.lease_keys(r.id)?;
                 if access.is_limited() {
                     access.read_keys(&keys)?;
@@ -114,8 +115,9 @@ impl Lease for LeaseService {
         &self,
         request: Request<pb::LeaseGrantRequest>,
     ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
-        let mut phases = Phases::start(&self.ctx, "LeaseGrant", &[]);
-        let result = self.for_caller(&request).granted(request.get_ref(), &mut phases).await;
+        let call = self.for_caller(&request);
+        let mut phases = Phases::start(&call.ctx, "LeaseGrant", &[]);
+        let result = call.granted(request.get_ref(), &mut phases).await;
         phases.finish(&result);
         result.map(Response::new)
     }
@@ -124,8 +126,9 @@ impl Lease for LeaseService {
         &self,
         request: Request<pb::LeaseRevokeRequest>,
     ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
-        let mut phases = Phases::start(&self.ctx, "LeaseRevoke", &[]);
-        let result = self.for_caller(&request).revoked(request.get_ref().id, &mut phases).await;
+        let call = self.for_caller(&request);
+        let mut phases = Phases::start(&call.ctx, "LeaseRevoke", &[]);
+        let result = call.revoked(request.get_ref().id, &mut phases).await;
         phases.finish(&result);
         result.map(Response::new)
     }
@@ -269,7 +272,7 @@ async fn check_keys(
     }
     // A renewal must not queue behind large reads: its lease could expire meanwhile.
     let (large, leases) = (leases.len() > 1, leases.to_vec());
-    ctx.read_as_caller(large, move |view, access| {
+    ctx.read_as_caller(large.then_some(flow::LEASES), move |view, access| {
         for lease in leases {
             let mut from = Bytes::new();
             while let Some(key) = view.first_lease_key(lease, &from)? {

@@ -21,10 +21,11 @@ use super::kv::mismatched;
 use super::status::{NO_LEADER, NOT_LEADER};
 use super::{Context, snapshot_stream};
 use crate::base::config::ETCD_VERSION;
+use crate::base::flow;
 use crate::raft::MemberId;
 use crate::raft::Trace;
 use crate::state::command::{Command, Outcome};
-use crate::state::mvcc;
+use crate::state::{mvcc, quota};
 
 /// The service.
 #[derive(Clone)]
@@ -42,7 +43,8 @@ impl MaintenanceService {
 
     /// The hash at `revision`, 0 for now, and the store's revision.
     async fn hashed(&self, revision: i64) -> Result<(i64, mvcc::Hashed), Status> {
-        let (now, hashed) = self.ctx.read(true, move |view| (view.revision(), view.hash_for_client(revision))).await?;
+        let (now, hashed) =
+            self.ctx.read(Some(flow::ADMIN), move |view| (view.revision(), view.hash_for_client(revision))).await?;
         Ok((now, hashed?))
     }
 }
@@ -79,6 +81,7 @@ impl Maintenance for MaintenanceService {
         let (raft, sizes) = (ctx.consensus.status(), ctx.mvcc.sizes());
         let no_leader = raft.leader.is_none().then(|| NO_LEADER.text.to_owned());
         let fenced = ctx.members.fence().is_set().then(|| crate::state::fence::MESSAGE.to_owned());
+        let full = ctx.sharing().quota_alarm.is_refusing_some(ctx).then(|| quota::ABOVE_QUOTA.to_owned());
         let alarms = ctx.active_alarms().into_iter().map(|alarm| {
             let name = pb::AlarmType::try_from(alarm.alarm).map_or("UNKNOWN", |alarm| alarm.as_str_name());
             format!("memberID:{} alarm:{name}", alarm.member_id)
@@ -91,7 +94,7 @@ impl Maintenance for MaintenanceService {
             raft_index: raft.committed_index,
             raft_term: raft.term,
             raft_applied_index: raft.applied_index,
-            errors: no_leader.into_iter().chain(fenced).chain(alarms).collect(),
+            errors: no_leader.into_iter().chain(fenced).chain(full).chain(alarms).collect(),
             db_size_in_use: sizes.in_use,
             is_learner: raft.learner,
             storage_version: ctx.cluster_version(),

@@ -165,7 +165,6 @@ async fn a_downgrade_target_is_validated() {
     for version in ["3.5", "3.7.0", "3.8", "2.6"] {
         assert_refused(ask(validate, version).await, Code::InvalidArgument, text);
     }
-    assert_eq!(ask(enable, "3.6").await.err().unwrap().code(), Code::Unimplemented);
     assert_refused(ask(cancel, "").await, Code::FailedPrecondition, "etcdserver: no inflight downgrade job");
     assert_refused(ask(7, "").await, Code::Unknown, "etcdserver: unknown method");
 }
@@ -238,8 +237,6 @@ async fn auth_is_off_and_says_so() {
     assert_eq!(status, pb::AuthStatusResponse { header: header(1), enabled: false, auth_revision: 1 });
     let denied = auth.authenticate(Request::new(pb::AuthenticateRequest::default())).await;
     assert_refused(denied, Code::FailedPrecondition, "etcdserver: authentication is not enabled");
-    let enable = auth.auth_enable(Request::new(pb::AuthEnableRequest {})).await;
-    assert_eq!(enable.unwrap_err().code(), Code::Unimplemented);
 }
 
 #[tokio::test]

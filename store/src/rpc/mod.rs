@@ -30,6 +30,7 @@ mod phases;
 mod queue;
 mod range_stream;
 mod server;
+pub(crate) mod sharing;
 mod snapshot_stream;
 mod spliced;
 pub(crate) mod status;

@@ -149,6 +149,8 @@ impl Phases {
             apply_ms = apply,
             read_ms = read,
             compact_ms = compact,
+            client = %self.ctx.origin().client,
+            busiest = &*self.ctx.sharing().accounts.busiest(),
             "request took too long"
         );
     }

@@ -14,6 +14,7 @@ use prost::Message;
 use tonic::Status;
 
 use super::Context;
+use crate::base::flow;
 
 /// Keys of the first chunk.
 const FIRST_CHUNK_KEYS: i64 = 10;
@@ -55,13 +56,19 @@ impl Chunks {
         let request = pb::RangeRequest { limit: self.chunk_keys.min(self.wanted), ..self.rest.clone() };
         let keys_max = self.ctx.limits.read_inline_keys_max;
         let large = self.began.is_none() || request.limit > keys_max;
+        let prefix = flow::shared_prefix(&request.key);
         let (revision, ranged) = match self.began {
             None => self.ctx.read_range(large, request).await?,
 
             Some(_) => {
-                self.ctx.read(large, move |view| Ok::<_, Status>((view.revision(), view.range(&request)?))).await??
+                self.ctx
+                    .read(large.then(|| prefix.clone()), move |view| {
+                        Ok::<_, Status>((view.revision(), view.range(&request)?))
+                    })
+                    .await??
             }
         };
+        self.ctx.count_read(prefix, ranged.kvs.iter().map(|kv| kv.0.len()).sum());
         let (began, count) = *self.began.get_or_insert((revision, ranged.count));
         if self.rest.revision <= 0 {
             self.rest.revision = began;
@@ -91,12 +98,15 @@ impl Chunks {
     }
 }
 
-/// Reads a range that is not in key order and returns it in chunks of about a largest request's size.
+/// Reads a range that is not in key order and returns it in chunks of about a largest request's size, with their bytes.
 pub(super) async fn sorted(
     ctx: &Context,
     request: pb::RangeRequest,
-) -> Result<impl Stream<Item = Result<pb::RangeStreamResponse, Status>> + use<>, Status> {
+) -> Result<(impl Stream<Item = Result<pb::RangeStreamResponse, Status>> + use<>, usize), Status> {
+    let prefix = flow::shared_prefix(&request.key);
     let (revision, ranged) = ctx.read_range(true, request).await?;
+    let all_bytes = ranged.kvs.iter().map(|kv| kv.0.len()).sum();
+    ctx.count_read(prefix, all_bytes);
     let (mut chunks, mut kvs, mut bytes) = (Vec::new(), Vec::new(), 0);
     for kv in ranged.kvs {
         if !kvs.is_empty() && bytes + kv.0.len() > ctx.limits.request_bytes_max {
@@ -108,7 +118,7 @@ pub(super) async fn sorted(
     }
     chunks.push(pb::RangeResponse { header: Some(ctx.header(revision)), kvs, more: ranged.more, count: ranged.count });
     let responses = chunks.into_iter().map(|chunk| Ok(pb::RangeStreamResponse { range_response: Some(chunk) }));
-    Ok(futures::stream::iter(responses))
+    Ok((futures::stream::iter(responses), all_bytes))
 }
 
 /// The first key behind those of `response`.

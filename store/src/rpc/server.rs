@@ -15,11 +15,13 @@ use fairlead_proto::served::etcdserverpb::maintenance_server::MaintenanceServer;
 use fairlead_proto::served::etcdserverpb::watch_server::WatchServer;
 use fairlead_proto::served::v3electionpb::election_server::ElectionServer;
 use fairlead_proto::served::v3lockpb::lock_server::LockServer;
+use fairlead_proto::usage::usage_server::UsageServer;
 use http::{Request, StatusCode};
 use tonic::server::NamedService;
 use tower::Service;
 
 use super::layer::{CallLayer, is_grpc, unknown_method};
+use super::sharing::UsageService;
 use super::unary::{with_alarm, with_txn};
 use super::{
     AuthService, ClusterService, Context, ElectionService, HealthService, KvService, LeaseService, LockService,
@@ -43,6 +45,7 @@ pub(crate) fn services(ctx: &Context) -> Router {
     router = add(router, LockServer::new(LockService::new(ctx.clone())).max_decoding_message_size(unlimited));
     router = add(router, ElectionServer::new(ElectionService::new(ctx.clone())).max_decoding_message_size(unlimited));
     router = add(router, HealthServer::new(HealthService::new(ctx.clone())).max_decoding_message_size(unlimited));
+    router = add(router, UsageServer::new(UsageService(ctx.clone())).max_decoding_message_size(unlimited));
     router.layer(CallLayer::new(ctx.clone()))
 }
 
@@ -53,10 +56,7 @@ pub(crate) fn kv_shortcut(ctx: &Context) -> Shortcut {
     Shortcut {
         path_prefix: "/etcdserverpb.KV/",
         handler: Arc::new(move |mut request, connection| {
-            // An extension costs an allocation, and only auth reads this one.
-            if connection.certificate.is_some() {
-                request.extensions_mut().insert(connection.clone());
-            }
+            request.extensions_mut().insert(connection.clone());
             layer.serve(&mut kv.clone(), request.map(Body::new), Some(connection.remote))
         }),
     }

@@ -50,6 +50,11 @@ pub(super) fn rest(postponed: mvcc::Postponed) -> (Rest, impl FnOnce(&mvcc::View
     (rest, read)
 }
 
+/// The bytes of a range's records, whether they have been read or not.
+pub(super) fn record_bytes(ranged: &mvcc::Spliced, rest: Option<&Rest>) -> usize {
+    ranged.pieces.iter().map(Bytes::len).sum::<usize>() + rest.map_or(0, |rest| rest.bytes)
+}
+
 /// The answer to a range.
 ///
 /// # Errors
@@ -62,8 +67,7 @@ pub(super) fn range(
     // A message's fields come in the order of their numbers: header, records, `more` and `count`.
     let before = pb::RangeResponse { header: Some(header), ..Default::default() };
     let after = pb::RangeResponse { more: ranged.more, count: ranged.count, ..Default::default() }.encode_to_vec();
-    let records = ranged.pieces.iter().map(Bytes::len).sum::<usize>() + rest.as_ref().map_or(0, |rest| rest.bytes);
-    let bytes = before.encoded_len() + records + after.len();
+    let bytes = before.encoded_len() + record_bytes(&ranged, rest.as_ref()) + after.len();
     let length = u32::try_from(bytes).map_err(|_| {
         Status::resource_exhausted(format!("a response of {bytes} bytes exceeds the maximum message size; set a limit"))
     })?;

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{Context, Leases, Limits, Parts, Snapshots};
+use crate::base::flow::Client;
 use crate::base::metrics::Metrics;
 use crate::raft::{Consensus, LeaseTime, MemberId, RaftStatus, Trace};
 use crate::state::alarm::Alarms;
@@ -24,7 +25,7 @@ use crate::state::command::Unserved;
 use crate::state::command::{Command, Outcome, Refusal};
 use crate::state::member::{Members, version};
 use crate::state::mvcc::{self, Mvcc, Writer};
-use crate::state::quota::Quota;
+use crate::state::quota::{Quota, Writers};
 use crate::state::watch::{self as watch_room, Hub, RevisionEvents, Source, SourceError};
 use crate::storage::disk::Reserve;
 use crate::storage::engine::mem::MemEngine;
@@ -40,6 +41,7 @@ pub(crate) struct Single {
     writer: Mutex<Writer>,
     hub: Hub,
     alarms: Alarms,
+    writers: Writers,
     leases: Mutex<BTreeMap<i64, i64>>,
     status: Mutex<RaftStatus>,
     leader: watch::Sender<Option<MemberId>>,
@@ -105,7 +107,9 @@ impl Single {
             Command::LeaseCheckpoint(_) => Ok(Outcome::LeaseCheckpoint),
         };
         let revision = group.revision();
-        self.hub.publish(group.commit().unwrap());
+        let events = group.commit().unwrap();
+        self.writers.note(&events);
+        self.hub.publish(events);
         (revision, outcome)
     }
 
@@ -136,7 +140,7 @@ impl Consensus for Single {
         version::CURRENT
     }
 
-    async fn replicate(&self, proposal: Proposal, _: &Trace) -> Result<Reply, Unserved> {
+    async fn replicate(&self, proposal: Proposal, _: &Client, _: &Trace) -> Result<Reply, Unserved> {
         let Proposal::Command(command) = proposal else { return Err(Unserved::Stopped) };
         self.served()?;
         self.goes_on().await;
@@ -185,6 +189,10 @@ impl Consensus for Single {
 impl Leases for Single {
     fn ids_by_expiry(&self) -> Vec<i64> {
         lock(&self.leases).keys().copied().collect()
+    }
+
+    fn count(&self) -> usize {
+        lock(&self.leases).len()
     }
 }
 
@@ -252,6 +260,7 @@ pub(crate) fn context_with(change: impl FnOnce(&mut Parts)) -> (Context, Arc<Sin
         writer: Mutex::new(writer),
         hub: hub.clone(),
         alarms: alarms.clone(),
+        writers: Writers::default(),
         leases: Mutex::default(),
         status: Mutex::new(status),
         leader: watch::Sender::new(Some(MemberId(MEMBER))),
@@ -266,7 +275,7 @@ pub(crate) fn context_with(change: impl FnOnce(&mut Parts)) -> (Context, Arc<Sin
     let mut parts = Parts {
         config: Default::default(),
         auth: Default::default(),
-        node: None,
+        node: crate::raft::idle_node(),
         consensus: single.clone(),
         mvcc,
         hub,
@@ -275,6 +284,7 @@ pub(crate) fn context_with(change: impl FnOnce(&mut Parts)) -> (Context, Arc<Sin
         members: Members::default(),
         alarms,
         quota: Quota::from_flag(0),
+        writers: single.writers.clone(),
         disk: Reserve::new(Path::new("/"), 0),
         limits: Limits::default(),
         metrics: Metrics::new(Registry::new()).unwrap(),
@@ -282,7 +292,10 @@ pub(crate) fn context_with(change: impl FnOnce(&mut Parts)) -> (Context, Arc<Sin
         shutdown: CancellationToken::new(),
     };
     change(&mut parts);
-    (Context::new(parts), single)
+    let ctx = Context::new(parts);
+    ctx.hold().release();
+    ctx.recovered();
+    (ctx, single)
 }
 
 /// Everything settles: every task has run until it waits for something else.

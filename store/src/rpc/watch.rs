@@ -29,7 +29,9 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::Context;
 use super::fitness::TRY_ANOTHER_MEMBER;
 use super::leaderless::leaderless;
+use super::sharing::Watching;
 use super::status::{NO_LEADER, STOPPED, WATCH_CANCELED};
+use crate::base::flow;
 use crate::base::planted::{self, Bug};
 use crate::state::auth::{Credentials, Identity};
 use crate::state::watch::{Filters, KeyRange, Output, Refused, Spec, Stream};
@@ -108,6 +110,7 @@ struct Permit {
     range_end: Bytes,
     /// With the auth revision of the last check. `None` if auth was off on this member.
     user: Option<Identity>,
+    watching: Watching,
 }
 
 /// The kinds of responses that are timed apart.
@@ -273,7 +276,10 @@ impl Session {
             return self.refused(Refused::NegativeStart.to_string());
         }
         let permit = match authorize(&self.ctx, &r.key, &r.range_end) {
-            Ok(user) => Permit { key: r.key.clone(), range_end: r.range_end.clone(), user },
+            Ok(user) => {
+                let watching = self.ctx.sharing().accounts.watch(&self.ctx.flow(flow::shared_prefix(&r.key)));
+                Permit { key: r.key.clone(), range_end: r.range_end.clone(), user, watching }
+            }
             Err(reason) => return self.refused(reason),
         };
         let Some(range) = KeyRange::from_wire(r.key, r.range_end) else { return self.refused(EMPTY_RANGE.to_owned()) };
@@ -307,7 +313,7 @@ impl Session {
                 return true;
             }
         };
-        let Some(Permit { key, range_end, user }) = self.permits.get_mut(&watch_id) else { return true };
+        let Some(Permit { key, range_end, user, .. }) = self.permits.get_mut(&watch_id) else { return true };
         if user.as_ref().is_some_and(|it| it.revision == self.ctx.auth.revision()) {
             return true;
         }
@@ -353,6 +359,9 @@ impl Session {
                     Status::internal(error.to_string())
                 })?;
                 self.ctx.metrics.mvcc.events_total.inc_by(events.len() as u64);
+                if let Some(permit) = self.permits.get(&delivery.watch_id()) {
+                    permit.watching.count(events.len(), events.iter().map(|event| event.0.len()).sum());
+                }
                 let header = Some(self.ctx.header(delivery.revision()));
                 let whole = pb::WatchResponse { header, watch_id: delivery.watch_id(), events, ..Default::default() };
                 match delivery.fragment() {

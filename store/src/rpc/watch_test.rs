@@ -267,7 +267,12 @@ async fn events_of_one_transaction_come_in_one_response_unless_fragments_were_ag
     let put = |n: i32| pb::PutRequest { key: format!("k{n}").into(), value: value.clone(), ..Default::default() };
     let op = |n| pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put(n))) };
     let txn = pb::TxnRequest { success: (0..5).map(op).collect(), ..Default::default() };
-    client.ctx.consensus.replicate(Proposal::Command(Command::Txn(txn)), &Trace::default()).await.unwrap();
+    client
+        .ctx
+        .consensus
+        .replicate(Proposal::Command(Command::Txn(txn)), &crate::base::flow::Client::Member, &Trace::default())
+        .await
+        .unwrap();
     let mut fragments = Vec::new();
     for _ in 0..4 {
         let response = client.next().await;

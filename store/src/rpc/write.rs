@@ -29,12 +29,11 @@ impl Context {
         cost: i64,
         trace: &Trace,
     ) -> Result<(i64, Result<Outcome, Refusal>), Status> {
-        let identity = self.admit(&command, cost).await?;
-        let proposal = match identity.filter(|_| needs_permission(&command)) {
+        let stamped = |identity: Option<Identity>, command| match identity.filter(|_| needs_permission(&command)) {
             Some(identity) => Proposal::Stamped(identity, command),
             None => Proposal::Command(command),
         };
-        let Reply { revision, answer, .. } = self.submit(proposal, trace).await?;
+        let Reply { revision, answer, .. } = self.admit_and_submit(command, cost, stamped, trace).await?;
         match answer {
             Answer::Command(outcome) => Ok((revision, outcome)),
             Answer::Denied(error) => Err(error.into()),
@@ -48,12 +47,25 @@ impl Context {
         Ok((revision, outcome?))
     }
 
-    /// Checks a command's permissions, cost and size. Returns its user while auth is on.
-    pub(super) async fn admit(&self, command: &Command, cost: i64) -> Result<Option<Identity>, Status> {
-        let identity = self.authorized(|| self.stamp(command)).await?;
-        admission::growth(self, cost).await?;
-        admission::size(self, command)?;
-        Ok(identity)
+    /// Checks a command's permissions, cost and size, submits the proposal that `wrap` makes of it and its user, and counts it.
+    pub(super) async fn admit_and_submit(
+        &self,
+        command: Command,
+        cost: i64,
+        wrap: impl FnOnce(Option<Identity>, Command) -> Proposal,
+        trace: &Trace,
+    ) -> Result<Reply, Status> {
+        let identity = self.authorized(|| self.stamp(&command)).await?;
+        let prefix = command.prefix();
+        let bytes = command.body_len();
+        let result = async {
+            admission::size(self, bytes)?;
+            let _in_flight = admission::growth(self, &command, cost).await?;
+            self.submit(wrap(identity, command), trace).await
+        };
+        let result = result.await;
+        self.count_write(prefix, bytes, &result);
+        result
     }
 
     /// Runs `check`, and before a rejection runs it again on a state that is up to date.
@@ -87,7 +99,7 @@ impl Context {
         if !fence::admits(&proposal) {
             self.require_unfenced().await?;
         }
-        let reply = self.consensus.replicate(proposal, trace).await?;
+        let reply = self.consensus.replicate(proposal, &self.origin().client, trace).await?;
         if matches!(reply.answer, Answer::Fenced) { Err(FENCED.into()) } else { Ok(reply) }
     }
 

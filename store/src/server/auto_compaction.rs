@@ -12,6 +12,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use crate::base::config::AutoCompaction;
+use crate::base::flow::Client;
 use crate::raft::Consensus;
 use crate::raft::Trace;
 use crate::state::apply::Proposal;
@@ -59,7 +60,8 @@ pub(crate) async fn run(mode: AutoCompaction, consensus: Arc<dyn Consensus>, mvc
 /// Returns whether the store is now compacted up to `revision`.
 async fn compact(consensus: &dyn Consensus, revision: i64) -> bool {
     let request = CompactionRequest { revision, physical: false };
-    let reply = consensus.replicate(Proposal::Command(Command::Compact(request)), &Trace::default()).await;
+    let reply =
+        consensus.replicate(Proposal::Command(Command::Compact(request)), &Client::Member, &Trace::default()).await;
     match reply.and_then(|reply| reply.into_outcome().ok_or(Unserved::Timeout)) {
         Ok(outcome) => match outcome {
             Ok(_) => {

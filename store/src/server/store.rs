@@ -202,6 +202,11 @@ impl Store {
         Ok(Store { config, membership, running, context, rooms, listeners, stop, past, _dir: dir })
     }
 
+    #[cfg(test)]
+    pub(crate) fn node(&self) -> Handle {
+        self.running.handle.clone()
+    }
+
     /// Resolves once [`Store::run`] serves clients and the member has published itself to its cluster.
     pub fn ready(&self) -> impl Future<Output = ()> + use<> {
         self.context.ready()
@@ -231,6 +236,7 @@ impl Store {
         listeners.serve_peers(&routes, &mut tasks, &stop);
         spawn_rooms(&mut tasks, &config, &running.handle, rooms, &context.metrics, &stop);
         tasks.spawn_boxed(rpc::disk_alarm::run(context.clone(), Some(config.data_dir.join("member"))).map(Ok));
+        tasks.spawn_boxed(rpc::sharing::run(context.clone(), config.data_dir.join("member")).map(Ok));
         tasks.spawn_boxed(
             backup::run(
                 context.clone(),
@@ -410,7 +416,7 @@ fn context(
     rpc::Context::new(rpc::Parts {
         config: config.clone(),
         auth,
-        node: Some(running.handle.clone()),
+        node: running.handle.clone(),
         consensus: Arc::new(running.handle.clone()),
         mvcc: rooms.mvcc.clone(),
         hub: rooms.hub.clone(),
@@ -419,18 +425,26 @@ fn context(
         members: rooms.tables.members.clone(),
         alarms: rooms.tables.alarms.clone(),
         quota: crate::state::quota::Quota::from_flag(config.quota_backend_bytes),
+        writers: rooms.tables.writers.clone(),
         disk: rooms.reserve.clone(),
         limits: rpc::Limits {
             request_bytes_max: config.limits.request_bytes_max as usize,
             txn_ops_max: config.limits.txn_ops_max as usize,
             slow_request: config.warning_unary_request_duration,
             election_timeout: config.election_timeout,
+            ranges_per_flow_max: ranges_per_flow_max(),
             ..rpc::Limits::default()
         },
         metrics,
         rng: Mutex::new(rng),
         shutdown: stop.clone(),
     })
+}
+
+/// Twice the cores, since a range also waits for the disk. A simulation must not depend on its machine.
+fn ranges_per_flow_max() -> usize {
+    let cores = std::thread::available_parallelism().ok().filter(|_| !simulated::here());
+    (2 * cores.map_or(1, usize::from)).clamp(4, 32)
 }
 
 fn spawn_rooms(
@@ -452,7 +466,7 @@ fn spawn_rooms(
     tasks.spawn_boxed(async move { Ok(compactor.run(compacting).await?) });
     let expired = metrics.server.lease_expired_total.clone();
     let leases = lease::Config::new(config.election_timeout);
-    let expiry = lease::Expiry::new(tables.lessor, Arc::new(handle.clone()), leases, expired);
+    let expiry = lease::Expiry::new(mvcc.clone(), tables.lessor, Arc::new(handle.clone()), leases, expired);
     let expiring = stop.clone();
     tasks.spawn_boxed(async move {
         expiry.run(expiring).await;

@@ -1,11 +1,20 @@
 //! Quota: what a request costs, and whether there is room for it.
 //!
 //! Decides about admission and about the alarm's proposal, never about state: two members with different quotas stay the
-//! same. The size is the logical account (live and dead records), so that compaction and defragmentation give room back.
+//! same. The size is the logical account (live and dead records), so that a compaction gives room back.
 //! Source: etcd `server/storage/quota.go`.
+
+mod reserve;
+mod writers;
 
 use fairlead_proto::served::etcdserverpb as pb;
 use pb::request_op::Request;
+
+pub(crate) use self::reserve::{Charges, Claim, Verdict};
+pub(crate) use self::writers::Writers;
+
+/// Among the errors of a member's status while it refuses some writes for its quota, and there is no alarm.
+pub const ABOVE_QUOTA: &str = "fairlead: the quota is reached, and the largest writers are refused";
 
 /// The quota where the flag is 0: etcd's default.
 pub(crate) const DEFAULT_BYTES: i64 = 2 * 1024 * 1024 * 1024;
@@ -59,7 +68,12 @@ impl Quota {
         cost == 0 || self.bytes.is_none_or(|bound| size.saturating_add(cost) < bound)
     }
 
-    /// Whether a state of `size` bytes has outgrown the quota: what apply asks.
+    /// Whether a state of `size` bytes uses nine tenths of the quota or more.
+    pub(crate) fn is_near(self, size: i64) -> bool {
+        self.bytes.is_some_and(|bound| size >= bound - bound / 10)
+    }
+
+    /// Whether a state of `size` bytes has outgrown the quota.
     #[must_use]
     pub fn exceeded(self, size: i64) -> bool {
         self.bytes.is_some_and(|bound| size >= bound)

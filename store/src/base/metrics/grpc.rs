@@ -51,7 +51,7 @@ const fn method(service: &'static str, name: &'static str, shape: Shape) -> Meth
     Method { service, name, shape }
 }
 
-/// Every method that is served: the contract's services, and health.
+/// Every method that is served: the contract's services, usage and health.
 #[rustfmt::skip]
 pub const METHODS: &[Method] = &[
     method("etcdserverpb.KV", "Range", Shape::Unary),
@@ -103,6 +103,7 @@ pub const METHODS: &[Method] = &[
     method("v3electionpb.Election", "Leader", Shape::Unary),
     method("v3electionpb.Election", "Observe", Shape::ServerStream),
     method("v3electionpb.Election", "Resign", Shape::Unary),
+    method("fairlead.usage.v1.Usage", "Flows", Shape::Unary),
     method("grpc.health.v1.Health", "Check", Shape::Unary),
     method("grpc.health.v1.Health", "Watch", Shape::ServerStream),
 ];

@@ -9,7 +9,7 @@ pub use fairlead_http::{Io, Stream};
 use super::tls::Certificate;
 
 /// The other end's address.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Remote {
     /// An IP address; an IPv4 address mapped into IPv6 is shown as IPv4.
     Tcp(SocketAddr),

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::trace::Trace;
+use crate::base::flow::Client;
 use crate::state::apply::{Proposal, Reply};
 use crate::state::command::Unserved;
 
@@ -56,14 +57,14 @@ pub(crate) struct LeaseTime {
 #[tonic::async_trait]
 pub(crate) trait Consensus: Send + Sync + 'static {
     /// Brings a proposal into the log, and waits until this member has applied it. The caller has checked its size, and that
-    /// the cluster version allows it.
+    /// the cluster version allows it. While proposals wait, their clients take turns.
     ///
     /// # Errors
     /// [`Unserved`]: `TooManyRequests` and `TooLarge` changed nothing; after any other the proposal may still be applied.
     ///
     /// # Cancel safety
     /// A dropped call may still be applied.
-    async fn replicate(&self, proposal: Proposal, trace: &Trace) -> Result<Reply, Unserved>;
+    async fn replicate(&self, proposal: Proposal, client: &Client, trace: &Trace) -> Result<Reply, Unserved>;
 
     /// The version that decides which proposals every member can apply.
     fn cluster_version(&self) -> u32;

@@ -19,9 +19,16 @@ pub(crate) struct Trace {
 pub(crate) struct Progress {
     taken: OnceLock<Instant>,
     applying: OnceLock<Instant>,
+    /// Of a proposal that had to wait for a batch: the one that took it.
+    joined: OnceLock<Arc<Progress>>,
 }
 
 impl Progress {
+    /// From now on this is as far as `batch`.
+    pub(crate) fn join(&self, batch: &Arc<Progress>) {
+        self.joined.get_or_init(|| Arc::clone(batch));
+    }
+
     /// The batch's turn has come: it goes into the log, here or at the leader.
     pub(crate) fn taken(&self) {
         self.taken.get_or_init(Instant::now);
@@ -56,6 +63,7 @@ impl Trace {
         let Some(batch) = self.batch.get() else {
             return Spent { replicate: to.saturating_duration_since(from), ..Spent::default() };
         };
+        let batch = batch.joined.get().unwrap_or(batch);
         let taken = batch.taken.get().map_or(to, |at| (*at).clamp(from, to));
         let applying = batch.applying.get().map_or(to, |at| (*at).clamp(taken, to));
         Spent { queue: taken - from, replicate: applying - taken, apply: to - applying }

@@ -166,6 +166,20 @@ pub(super) struct Cluster {
     directory: TempDir,
 }
 
+/// A node that is built and never run, for tests that put a double in place of its consensus. They all share it.
+pub(crate) fn idle_node() -> crate::raft::Handle {
+    static NODE: std::sync::LazyLock<crate::raft::Handle> = std::sync::LazyLock::new(|| {
+        let build = || {
+            // Nothing drives this runtime afterwards, so the node's tasks stand still.
+            let runtime =
+                Box::leak(Box::new(tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()));
+            Box::leak(Box::new(runtime.block_on(Cluster::new(1).build(0)).unwrap())).node()
+        };
+        std::thread::spawn(build).join().unwrap()
+    });
+    NODE.clone()
+}
+
 pub(super) fn peer_url(member: usize) -> String {
     format!("http://peer:100{member}")
 }
@@ -262,6 +276,14 @@ impl Cluster {
 
     /// Starts a member, or starts it again, without waiting for it to serve.
     pub(super) async fn launch(&mut self, n: usize) -> Result<(), crate::Error> {
+        let store = self.build(n).await?;
+        let member = &mut self.members[n];
+        member.stop = CancellationToken::new();
+        member.task = Some(fairlead_task::spawn(store.run(member.stop.clone())));
+        Ok(())
+    }
+
+    async fn build(&mut self, n: usize) -> Result<Store, crate::Error> {
         let member = &mut self.members[n];
         let (first, generations) = (Arc::clone(&member.engine), Arc::clone(&member.generations));
         let engine = move |directory: &Path| {
@@ -284,10 +306,7 @@ impl Cluster {
             log: log::Config { drive: log::Drive::Task, fatal, ..log::Config::default() },
             end: Arc::new(|reason| panic!("a member ended: {reason}")),
         };
-        let store = Store::build(member.config.clone(), seams).await?;
-        member.stop = CancellationToken::new();
-        member.task = Some(fairlead_task::spawn(store.run(member.stop.clone())));
-        Ok(())
+        Store::build(member.config.clone(), seams).await
     }
 
     /// Waits until a member ends by itself.

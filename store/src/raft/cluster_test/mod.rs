@@ -6,7 +6,7 @@ mod checks;
 mod costs;
 mod distance;
 mod hand_over;
-mod harness;
+pub(super) mod harness;
 mod joining;
 mod leases;
 mod links;

@@ -8,6 +8,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::time::{sleep, timeout};
 
+use crate::base::flow::Client;
 use crate::raft::base::trace::Trace;
 use crate::raft::base::types::{LogId, Vote, VoteRequest};
 use crate::raft::base::wire;
@@ -101,7 +102,7 @@ impl Node {
         if self.replica.cluster_version() < version::JUMPS {
             return Ok(Jumped::NeedsVersion);
         }
-        self.writes.submit(Proposal::Jump(jump), &Trace::default()).await?;
+        self.writes.submit(Proposal::Jump(jump), &Client::Member, &Trace::default()).await?;
         Ok(Jumped::Applied)
     }
 }

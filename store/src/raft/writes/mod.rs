@@ -6,6 +6,7 @@ pub(super) mod appender;
 #[cfg(test)]
 mod model_test;
 pub(super) mod proposer;
+mod queue;
 mod resend;
 mod rules;
 mod sequence;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 
 use tokio::sync::OnceCell;
 
+use crate::base::flow::Client;
 use crate::raft::base::trace::Trace;
 use crate::raft::leadership::Leadership;
 use crate::raft::peers::Peers;
@@ -25,7 +27,8 @@ use crate::state::apply::{Proposal, Reply};
 use crate::state::command::Command;
 use crate::state::command::Unserved;
 use crate::state::command::{Outcome, Refusal};
-use proposer::{Pending, Queue};
+use proposer::Pending;
+use queue::Queue;
 
 /// This member's waiting commands, and what it has appended for all members as their leader.
 pub(crate) struct Writes {
@@ -68,18 +71,19 @@ impl Writes {
         if command.body_len() > self.request_bytes_max {
             return Err(Unserved::TooLarge);
         }
-        let reply = self.submit(Proposal::Command(command), &Trace::default()).await?;
+        let reply = self.submit(Proposal::Command(command), &Client::Member, &Trace::default()).await?;
         reply.into_outcome().ok_or(Unserved::Timeout)
     }
 
     /// Replicates a proposal and waits until this member has applied it. The caller has checked its size, and that the
     /// cluster version allows it.
-    pub(crate) async fn submit(&self, command: Proposal, trace: &Trace) -> Result<Reply, Unserved> {
+    pub(crate) async fn submit(&self, command: Proposal, client: &Client, trace: &Trace) -> Result<Reply, Unserved> {
         let before = self.leadership.named_leader();
         let led = self.leadership.live_leader().is_some();
         let pending = Pending::new(&self.replica.metrics.server);
-        let answer = self.queue.push(&command, trace)?;
+        let answer = self.queue.push(command, client, trace);
         match self.replica.within_budget(std::pin::pin!(answer)).await {
+            Ok(Ok(Err(Unserved::TooManyRequests))) => Err(Unserved::TooManyRequests),
             Ok(Ok(answer)) => {
                 pending.answered();
                 answer

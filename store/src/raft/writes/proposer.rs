@@ -1,34 +1,26 @@
 //! The proposer: packs waiting commands into log entries, and sends each when the [`Window`] lets it, here or to the leader.
 //!
-//! Commands are encoded into the next entry as they arrive. It grows while it waits, so that the batch size follows the
-//! load. Bounds: [`Queue`]'s bytes. [`Sender`] brings each batch into the log.
+//! The next entry grows in the queue while it waits, so that the batch size follows the load.
+//! [`Sender`] brings each batch into the log.
 
-use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::BytesMut;
 use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Writes;
+use super::queue::Pack;
 use super::resend::{InFlightBatch, Sender};
 use super::rules::{self, Submitted};
 use super::window::{Distance, Window, gathering};
 use crate::base::metrics::Server;
-use crate::raft::base::trace::{Progress, Trace};
 use crate::raft::storage::answers::Waiter;
 use crate::state::apply::batches::{self, Tracked};
-use crate::state::apply::{Proposal, Reply};
 use crate::state::command::Unserved;
 use crate::state::command::{HEADER_BYTES, encode_header};
-
-/// How late tokio's timer may be.
-const TIMER_SLACK: std::time::Duration = std::time::Duration::from_millis(2);
-/// An entry is closed when it has this many bytes, so that one entry never starves apply.
-const ENTRY_BYTES_MAX: usize = 1 << 20;
 
 /// Bytes of proposals that wait or are in flight on one member (`proposals_inflight_bytes_max`).
 pub(super) const INFLIGHT_BYTES_MAX: usize = 64 << 20;
@@ -38,114 +30,6 @@ pub(super) const COMMAND_BYTES_MAX: usize = INFLIGHT_BYTES_MAX - 5;
 
 /// The largest entry that a member can propose.
 pub(crate) const LARGEST_ENTRY_BYTES: usize = HEADER_BYTES + INFLIGHT_BYTES_MAX + batches::RECORD_BYTES;
-
-/// An entry that is being packed: room for the header, then encoded commands.
-struct Pack {
-    entry: BytesMut,
-    waiters: Vec<Waiter>,
-    progress: Arc<Progress>,
-}
-
-impl Pack {
-    fn new() -> Self {
-        Self { entry: BytesMut::zeroed(HEADER_BYTES), waiters: Vec::new(), progress: Arc::default() }
-    }
-}
-
-/// Commands that wait for their turn.
-pub(crate) struct Queue {
-    packs: Mutex<Packs>,
-    filled: Notify,
-    /// Bytes that may wait or be in flight (`proposals_inflight_bytes_max`).
-    bytes_max: usize,
-}
-
-#[derive(Default)]
-struct Packs {
-    waiting: VecDeque<Pack>,
-    /// Bytes waiting and in flight.
-    bytes: usize,
-}
-
-impl Queue {
-    pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { packs: Mutex::default(), filled: Notify::new(), bytes_max }
-    }
-
-    /// Queues a command; the receiver gets its answer.
-    pub(crate) fn push(
-        &self,
-        command: &Proposal,
-        trace: &Trace,
-    ) -> Result<oneshot::Receiver<Result<Reply, Unserved>>, Unserved> {
-        let (waiter, answer) = oneshot::channel();
-        let mut packs = self.packs.lock().expect("no holder panics");
-        let bytes = command.body_len() + 5;
-        if packs.bytes + bytes > self.bytes_max {
-            return Err(Unserved::TooManyRequests);
-        }
-        packs.bytes += bytes;
-        let open = packs.waiting.back().is_some_and(|pack| pack.entry.len() < ENTRY_BYTES_MAX);
-        if !open {
-            packs.waiting.push_back(Pack::new());
-        }
-        let pack = packs.waiting.back_mut().expect("one was just made sure of");
-        // So that the last record does not make a large entry move.
-        pack.entry.reserve(bytes + batches::RECORD_BYTES);
-        command.encode(&mut pack.entry);
-        pack.waiters.push(waiter);
-        trace.follow(&pack.progress);
-        drop(packs);
-        self.filled.notify_one();
-        Ok(answer)
-    }
-
-    async fn next(&self) -> Pack {
-        loop {
-            let next = self.packs.lock().expect("no holder panics").waiting.pop_front();
-            match next {
-                Some(pack) => return pack,
-                None => self.filled.notified().await,
-            }
-        }
-    }
-
-    /// The commands of the next entry, or `None` if it is full.
-    fn open_commands(&self) -> Option<usize> {
-        match self.packs.lock().expect("no holder panics").waiting.front() {
-            Some(pack) => (pack.entry.len() < ENTRY_BYTES_MAX).then_some(pack.waiters.len()),
-            None => Some(0),
-        }
-    }
-
-    /// Waits until the next entry has `commands` or is full, but not beyond `deadline`.
-    async fn gather(&self, commands: usize, deadline: Instant) {
-        let gathered = async |commands| {
-            while self.open_commands().is_some_and(|open| open < commands) {
-                self.filled.notified().await;
-            }
-        };
-        gathered(commands.min(1)).await;
-        let left = deadline.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            return;
-        }
-        // tokio's timer rounds up by as much as a whole commit takes. A thread is exact, and too costly while many commands come.
-        if left < TIMER_SLACK && self.open_commands() == Some(1) && !crate::base::simulated::here() {
-            tokio::select! {
-                biased;
-                () = gathered(commands) => {}
-                _ = fairlead_task::spawn_blocking(move || std::thread::sleep(left)) => {}
-            }
-        } else {
-            tokio::time::timeout_at(deadline, gathered(commands)).await.ok();
-        }
-    }
-
-    fn release(&self, bytes: usize) {
-        self.packs.lock().expect("no holder panics").bytes -= bytes;
-    }
-}
 
 /// A proposal under way: one that ends without an answer, also because its client gave it up, has failed.
 pub(super) struct Pending<'a> {
@@ -259,46 +143,5 @@ async fn propose(writes: &Writes, in_flight: InFlightBatch<'_>, mut pack: Pack) 
         Ok(Submitted::Covered) => writes.replica.answers.refuse(batch, &Unserved::Timeout),
         // The clients' own deadlines are no later than this one.
         Err(_) => {}
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use fairlead_proto::served::etcdserverpb as pb;
-
-    use super::*;
-    use crate::state::command::Command;
-
-    #[tokio::test(start_paused = true)]
-    async fn gathering_ends_with_enough_commands_a_full_entry_or_the_deadline() {
-        let ms = Duration::from_millis;
-        for (commands, value_bytes, took) in [(3, 1, 30), (3, ENTRY_BYTES_MAX, 10), (9, 1, 55)] {
-            let queue = Queue::new(INFLIGHT_BYTES_MAX);
-            let begun = Instant::now();
-            let put = Command::Put(pb::PutRequest { value: vec![0; value_bytes].into(), ..Default::default() });
-            let put = Proposal::Command(put);
-            let clients = async {
-                loop {
-                    tokio::time::sleep(ms(10)).await;
-                    queue.push(&put, &Trace::default()).unwrap();
-                }
-            };
-            tokio::select! {
-                () = queue.gather(commands, begun + ms(55)) => assert_eq!(begun.elapsed(), ms(took)),
-                () = clients => {}
-            }
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_lone_command_after_a_burst_does_not_wait_for_the_timers_next_millisecond() {
-        let queue = Queue::new(INFLIGHT_BYTES_MAX);
-        let begun = Instant::now();
-        queue.push(&Proposal::Command(Command::Put(pb::PutRequest::default())), &Trace::default()).unwrap();
-        let wait = Duration::from_micros(300);
-        queue.gather(12, begun + wait).await;
-        assert!(begun.elapsed() <= wait, "{:?}", begun.elapsed());
     }
 }

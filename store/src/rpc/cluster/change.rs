@@ -21,11 +21,6 @@ use crate::state::member::{self, Change, Roster, Step, version};
 
 const POLL: Duration = Duration::from_millis(50);
 
-/// This member's raft node.
-pub(in crate::rpc) fn node(ctx: &Context) -> Result<&Handle, Status> {
-    ctx.node.as_ref().ok_or_else(|| Status::unimplemented("fairlead: this service runs without a raft node"))
-}
-
 /// Waits briefly for the cluster version that allows changes: a new cluster is about to raise it.
 pub(in crate::rpc) async fn require_version(ctx: &Context) -> Result<(), Status> {
     let raised = async {
@@ -39,7 +34,7 @@ pub(in crate::rpc) async fn require_version(ctx: &Context) -> Result<(), Status>
 
 /// Makes the change, and returns the id of the member that it concerns.
 pub(super) async fn make(ctx: &Context, request: &Request) -> Result<u64, Status> {
-    let node = node(ctx)?;
+    let node = &ctx.node;
     let me = node.status().member;
     let made = async {
         if *request != Request::Remove(me) {
@@ -157,7 +152,7 @@ async fn upgrade_without(ctx: &Context, node: &Handle, member: u64) -> u64 {
 
 /// Promotes a learner, here or at the leader.
 pub(super) async fn promote(ctx: &Context, learner: u64) -> Result<(), Status> {
-    let node = node(ctx)?;
+    let node = &ctx.node;
     let mut leaders = ctx.consensus.watch_leader();
     let budget = ctx.limits.request_timeout();
     let promoted = async {

@@ -11,7 +11,7 @@ use axum::{Json, Router};
 use http::StatusCode;
 use tonic::{Code, Status};
 
-use super::change::{self, node};
+use super::change;
 use crate::raft::{CLUSTER_ID_HEADER, MEMBERS_PATH, put_version};
 use crate::rpc::Context;
 use crate::state::member::Listed;
@@ -40,10 +40,9 @@ pub(super) fn routes(ctx: Context, for_members: Router<Context>) -> Router {
 }
 
 async fn admit(State(ctx): State<Context>, request: Request, next: Next) -> Response {
-    match node(&ctx).map(|node| node.admit(request.headers())) {
-        Ok(Ok(_)) => next.run(request).await,
-        Ok(Err(refused)) => (StatusCode::FORBIDDEN, refused.to_string()).into_response(),
-        Err(status) => failure(&status),
+    match ctx.node.admit(request.headers()) {
+        Ok(_) => next.run(request).await,
+        Err(refused) => (StatusCode::FORBIDDEN, refused.to_string()).into_response(),
     }
 }
 
@@ -70,7 +69,5 @@ async fn promote(State(ctx): State<Context>, Path(id): Path<u64>) -> Response {
 }
 
 async fn upgrade(State(ctx): State<Context>, Path(id): Path<u64>) {
-    if let Ok(node) = node(&ctx) {
-        node.upgrade_without(id).await;
-    }
+    ctx.node.upgrade_without(id).await;
 }

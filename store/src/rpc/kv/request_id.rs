@@ -17,7 +17,7 @@ use crate::rpc::Context;
 use crate::rpc::status::Known;
 use crate::state::apply::requests::{Kept, RequestId, Skipped};
 use crate::state::apply::{Answer, Proposal, Reply};
-use crate::state::command::{Command, Outcome};
+use crate::state::command::{Command, Outcome, txn_prefix};
 use crate::state::quota;
 
 /// In a request's metadata, asks for a ticket. In the response's, it is the ticket: a log index and the epoch, as 32 hex digits.
@@ -61,13 +61,13 @@ impl Context {
         trace: &Trace,
     ) -> Result<(i64, Outcome), Status> {
         // A cluster's epoch never changes, so apply need not check it again.
-        if self.node.is_none() || self.members.request_epoch() != Some(epoch) {
+        if self.members.request_epoch() != Some(epoch) {
             return Err(EXPIRED.into());
         }
         let cost = quota::txn_cost(&txn);
         let command = Command::Txn(txn.clone());
-        let identity = self.admit(&command, cost).await?;
-        let Reply { revision, answer, .. } = self.submit(Proposal::Once(id, identity, command), trace).await?;
+        let once = |identity, command| Proposal::Once(id, identity, command);
+        let Reply { revision, answer, .. } = self.admit_and_submit(command, cost, once, trace).await?;
         match answer {
             Answer::Command(outcome) => Ok((revision, outcome?)),
             Answer::Denied(error) => Err(error.into()),
@@ -96,7 +96,7 @@ impl Context {
             }
         }
         let reads = pb::TxnRequest { success, ..Default::default() };
-        let read = self.read_as_caller(large, move |view, access| {
+        let read = self.read_as_caller(large.then(|| txn_prefix(&reads)), move |view, access| {
             access.txn(&reads)?;
             Ok(view.txn(&reads)?)
         });

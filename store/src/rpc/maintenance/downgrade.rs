@@ -8,7 +8,7 @@ use pb::downgrade_request::DowngradeAction;
 use tonic::{Code, Status};
 
 use crate::raft::Trace;
-use crate::rpc::cluster::{node, require_version};
+use crate::rpc::cluster::require_version;
 use crate::rpc::status::{
     INVALID_DOWNGRADE_TARGET_VERSION, Known, NO_INFLIGHT_DOWNGRADE, WRONG_DOWNGRADE_VERSION_FORMAT,
 };
@@ -49,7 +49,6 @@ pub(super) async fn serve(ctx: &Context, request: &pb::DowngradeRequest) -> Resu
         return Err(INVALID_DOWNGRADE_TARGET_VERSION.into());
     }
     if action != DowngradeAction::Validate {
-        node(ctx)?;
         require_version(ctx).await?;
         let change = Change::downgrade_to(target.map(|(major, minor)| format!("{major}.{minor}.0")));
         let reply = ctx.submit(Proposal::Cluster(change), &Trace::default()).await?;

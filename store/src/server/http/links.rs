@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
-use http::{StatusCode, header};
+use http::header;
 use serde::{Deserialize, Serialize};
 
 use crate::rpc::Context;
@@ -25,7 +25,7 @@ pub struct Links {
 }
 
 pub(super) async fn serve(State(ctx): State<Context>) -> Response {
-    let Some(node) = &ctx.node else { return StatusCode::NOT_FOUND.into_response() };
+    let node = &ctx.node;
     let (unreachable, only_dialling) = node.unreachable_peers();
     let links = Links { member: node.status().member, unreachable, only_dialling };
     let body = serde_json::to_string(&links).expect("numbers have a JSON form");

@@ -55,7 +55,7 @@ fn refresh(ctx: &Context) {
         server.feature_enabled.with_label_values(&[name, "ALPHA"]).set(i64::from(is_on));
     }
     server.quota_backend_bytes.set(ctx.quota.bytes().unwrap_or(-1));
-    let is_fit = ctx.node.as_ref().is_none_or(|node| node.problem().is_none());
+    let is_fit = ctx.node.problem().is_none();
     server.healthcheck.with_label_values(&["readyz", "fitness"]).set(i64::from(is_fit));
     server.alarms.reset();
     for alarm in ctx.active_alarms() {

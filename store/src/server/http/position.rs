@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
-use http::{StatusCode, header};
+use http::header;
 
 use crate::offline::recovery::Position;
 use crate::rpc::Context;
@@ -12,7 +12,7 @@ use crate::storage::log::salvage::after;
 const CONFIRMATION_MAX: std::time::Duration = std::time::Duration::from_secs(3);
 
 pub(super) async fn serve(State(ctx): State<Context>) -> Response {
-    let Some(node) = &ctx.node else { return StatusCode::NOT_FOUND.into_response() };
+    let node = &ctx.node;
     // A member still names a leader for a while after the quorum is lost.
     let has_quorum = node.status().leader.is_some()
         && matches!(tokio::time::timeout(CONFIRMATION_MAX, ctx.consensus.read_barrier()).await, Ok(Ok(())));

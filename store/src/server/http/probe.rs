@@ -46,7 +46,7 @@ impl Check {
         match self {
             Check::Fitness if ctx.stopping().unready.is_cancelled() => Err("the member is stopping".into()),
             Check::Fitness => {
-                let problem = ctx.node.as_ref().and_then(|node| node.problem());
+                let problem = ctx.node.problem();
                 problem.map_or(Ok(()), |problem| Err(problem.to_string()))
             }
             Check::DataCorruption if ctx.alarms.corrupt() => Err("alarm activated: CORRUPT".into()),
@@ -149,7 +149,7 @@ pub(super) async fn read(ctx: &Context, serializable: bool) -> Result<(), String
     }
     // A range would count all keys, whatever its limit.
     let one = pb::RangeRequest { key: "\0".into(), keys_only: true, ..Default::default() };
-    let ranged = ctx.read(false, move |view| view.range(&one).map(|_| ())).await;
+    let ranged = ctx.read(None, move |view| view.range(&one).map(|_| ())).await;
     match ranged {
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) => Err(tonic::Status::from(error).message().to_owned()),

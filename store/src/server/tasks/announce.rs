@@ -3,6 +3,7 @@
 use fairlead_proto::served::etcdserverpb as pb;
 
 use crate::base::config::Config;
+use crate::base::flow::Client;
 use crate::raft::Trace;
 use crate::raft::{self, Consensus, Handle};
 use crate::rpc;
@@ -27,7 +28,7 @@ pub(crate) async fn publish(config: Config, membership: raft::Membership, handle
         let proposed = tokio::select! {
             biased;
             () = context.shutdown.cancelled() => return,
-            proposed = handle.replicate(Proposal::Command(command.clone()), &trace) => proposed,
+            proposed = handle.replicate(Proposal::Command(command.clone()), &Client::Member, &trace) => proposed,
         };
         match proposed {
             Ok(_) => break,

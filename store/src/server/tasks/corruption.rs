@@ -11,6 +11,7 @@ use fairlead_proto::served::etcdserverpb as pb;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
+use crate::base::flow::{self, Client};
 use crate::raft::Handle;
 use crate::raft::Trace;
 use crate::rpc::Context;
@@ -51,7 +52,7 @@ pub(crate) async fn respond(ctx: &Context, revision: i64) -> Result<Digest, Stri
 }
 
 async fn digest(ctx: &Context, revision: i64) -> Result<Digest, String> {
-    let read = ctx.read(true, move |view| {
+    let read = ctx.read(Some(flow::ADMIN), move |view| {
         let hash = match view.hash_kv(revision) {
             Ok(hashed) => Some(hashed.hash),
             Err(mvcc::Error::Compacted | mvcc::Error::FutureRevision) => None,
@@ -201,6 +202,7 @@ async fn raise(ctx: &Context, member_id: u64, survey: &Survey) -> bool {
         .consensus
         .replicate(
             Proposal::Command(Command::Alarm(pb::AlarmRequest { member_id, action, alarm: alarm as i32 })),
+            &Client::Member,
             &Trace::default(),
         )
         .await;

@@ -29,6 +29,7 @@ use crate::state::command::{self, BatchId, Command, Outcome, Refusal};
 use crate::state::lease::{self, Lessor};
 use crate::state::member::{self, Members, version};
 use crate::state::mvcc::{self, Group, Mvcc, Writer};
+use crate::state::quota::Writers;
 use crate::state::watch::{Hub, RevisionEvents};
 use crate::storage::engine::{self, Batch, Engine, Family};
 use crate::storage::meta;
@@ -72,6 +73,7 @@ pub struct Tables {
     pub members: Members,
     /// Alarms.
     pub alarms: Alarms,
+    pub(crate) writers: Writers,
 }
 
 impl Tables {
@@ -80,8 +82,12 @@ impl Tables {
     /// # Errors
     /// [`Error::Load`], [`Error::Engine`].
     pub fn load(engine: &dyn Engine, lessor: Lessor) -> Result<Tables, Error> {
-        let tables =
-            Tables { lessor: Arc::new(Mutex::new(lessor)), members: Members::default(), alarms: Alarms::default() };
+        let tables = Tables {
+            lessor: Arc::new(Mutex::new(lessor)),
+            members: Members::default(),
+            alarms: Alarms::default(),
+            writers: Writers::default(),
+        };
         tables.reload(engine)?;
         Ok(tables)
     }
@@ -158,6 +164,7 @@ impl Applier {
         slow: Duration,
         published: Published,
     ) -> Applier {
+        tables.writers.restart(mvcc.revision());
         let (tally, auth) = (Tally::new(metrics), Auth::default());
         Applier { writer, mvcc, tables, hub, tally, slow, published, auth, requests: None, batches: None }
     }
@@ -192,6 +199,7 @@ impl Applier {
         }
         self.mvcc.replace_engine(&mut self.writer, Arc::clone(&engine))?;
         self.tables.reload(&*engine)?;
+        self.tables.writers.restart(self.mvcc.revision());
         (self.requests, self.batches) = (None, None);
         for (member, incarnation) in meta::incarnations(&*engine.snapshot())? {
             (self.published)(member, incarnation);
@@ -337,6 +345,7 @@ impl Applying<'_> {
         let applied = meta::encode_applied(term, index);
         self.group.batch().put(Family::Meta, Bytes::from_static(meta::APPLIED), applied);
         let events = self.group.commit_retrying(retry)?;
+        self.tables.writers.note(&events);
         self.watch.stop(self.tally, index);
         Ok(events)
     }

@@ -8,6 +8,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
 
 use super::requests::{RequestId, Skipped};
+use crate::base::flow;
 use crate::state::auth::Identity;
 use crate::state::command::{Command, Error, Outcome, Refusal, txn};
 use crate::state::fence::Fence;
@@ -74,6 +75,16 @@ impl Reply {
 }
 
 impl Proposal {
+    /// The prefix under which it takes its turn.
+    pub(crate) fn prefix(&self) -> Bytes {
+        match self {
+            Proposal::Command(command) | Proposal::Stamped(_, command) | Proposal::Once(_, _, command) => {
+                command.prefix()
+            }
+            Proposal::Auth(_) | Proposal::Cluster(_) | Proposal::Fence(_) | Proposal::Jump(_) => flow::ADMIN,
+        }
+    }
+
     /// A command with the user and auth revision of an entry in etcd's log, where revision 0 stands for no user.
     pub(crate) fn on_behalf(user: String, revision: u64, command: Command) -> Proposal {
         match revision {

@@ -160,6 +160,16 @@ impl Auth {
         Ok(Access::new(state, identity))
     }
 
+    /// The user that a token names, or else the name in a certificate. Nothing is verified, so it gives no right.
+    pub(crate) fn claimed_name(&self, credentials: &Credentials) -> Option<Bytes> {
+        let user = match (credentials.token().filter(|_| self.is_enabled()), &self.0.provider) {
+            (Some(token), Provider::Simple) => self.tokens().user(token),
+            (Some(token), Provider::Jwt(_)) => jwt::claimed_user(token).map(Bytes::from),
+            (None, _) | (_, Provider::None) => None,
+        };
+        user.or_else(|| credentials.common_name().filter(|name| !name.is_empty()))
+    }
+
     /// For a call that lasts: credentials that name their user, so that they outlive a token and not the user's rights.
     pub(crate) fn resolve(&self, credentials: &Credentials) -> Credentials {
         // A JWT that a change has outdated serves only for administration.

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-/// Bounds and times. Source of the defaults: etcd `server/lease/lessor.go`.
+/// Bounds and times. Source of those for checkpoints: etcd `server/lease/lessor.go`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Expired leases proposed in one second. Default 1,000, as etcd.
-    pub revokes_per_second_max: usize,
-    /// Such proposals at once. Default 16, as etcd.
-    pub revokes_inflight_max: usize,
+    /// Expired leases that are ended after one proof of leadership.
+    pub revokes_per_proof_max: usize,
+    /// The keys of the leases whose ends are proposed together. Nothing else is applied while they are deleted.
+    pub revoked_keys_max: usize,
     /// Checkpoints in one entry. Default 1,000, as etcd.
     pub checkpoints_per_entry_max: usize,
     /// Added to every lease when leadership is gained: an election's time, in which nobody could renew.
@@ -22,8 +22,8 @@ impl Config {
     #[must_use]
     pub fn new(election_timeout: Duration) -> Config {
         Config {
-            revokes_per_second_max: 1000,
-            revokes_inflight_max: 16,
+            revokes_per_proof_max: 1024,
+            revoked_keys_max: 2048,
             checkpoints_per_entry_max: 1000,
             extension: election_timeout,
             retry_after: election_timeout,

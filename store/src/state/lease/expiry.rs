@@ -2,7 +2,7 @@
 //!
 //! Promises: nothing is proposed before leadership of the term was proved again after the lease had expired (etcd#15247),
 //! and what is proposed has no effect in another term. It sleeps until the next expiry; nothing is scanned.
-//! Bounds: `revokes_per_second_max`, `revokes_inflight_max`.
+//! Bounds: `revokes_per_proof_max`, `revoked_keys_max`.
 //! Does not: remove leases or keys; apply does. Source: etcd `server/etcdserver/server.go` (revokeExpiredLeases).
 
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -18,8 +18,10 @@ use super::checkpoint;
 use super::config::Config;
 use super::lessor::Lessor;
 use crate::base::planted::{self, Bug};
+use crate::base::simulated;
 use crate::state::command::{Command, Unserved};
 use crate::state::command::{Outcome, Refusal};
+use crate::state::mvcc::Mvcc;
 
 /// What leases need of the replicated log.
 #[tonic::async_trait]
@@ -49,31 +51,29 @@ pub trait Leadership: Send + Sync + 'static {
 /// No timer sleeps longer: some leases last for centuries.
 const SLEEP_MAX: Duration = Duration::from_secs(3600);
 
+/// Groups of expired leases that are being ended at once: the next need not wait for the last one's commit.
+const ENDING_MAX: usize = 2;
+
 /// The service.
 pub struct Expiry {
+    mvcc: Mvcc,
     lessor: Arc<Mutex<Lessor>>,
     leadership: Arc<dyn Leadership>,
     config: Config,
     expired_total: prometheus::IntCounter,
 }
 
-/// How many ends may still be proposed in this second.
-struct Budget {
-    second_max: usize,
-    left: usize,
-    renewed: Instant,
-}
-
 impl Expiry {
     /// A service over `lessor`. `expired_total` counts leases ended by it.
     #[must_use]
     pub fn new(
+        mvcc: Mvcc,
         lessor: Arc<Mutex<Lessor>>,
         leadership: Arc<dyn Leadership>,
         config: Config,
         expired_total: prometheus::IntCounter,
     ) -> Expiry {
-        Expiry { lessor, leadership, config, expired_total }
+        Expiry { mvcc, lessor, leadership, config, expired_total }
     }
 
     /// Runs until `shutdown`.
@@ -105,7 +105,6 @@ impl Expiry {
         let sooner = self.lessor().sooner();
         self.lessor().promote(Instant::now(), self.config.extension);
         tracing::info!(target: "lease", term, leases = self.lessor().len(), "became leader; starting lease expiry");
-        let mut budget = Budget::new(self.config.revokes_per_second_max);
         let mut inflight = JoinSet::new();
         let mut checkpointing = JoinSet::new();
         let mut pause = Instant::now();
@@ -116,22 +115,19 @@ impl Expiry {
             if next_checkpoint.is_some_and(|due| due <= now) && checkpointing.is_empty() {
                 checkpointing.spawn_boxed(self.checkpoint(term));
             }
-            let room = self.config.revokes_inflight_max - inflight.len();
-            if next_expiry.is_some_and(|due| due <= now) && room > 0 && pause <= now && budget.left(now) > 0 {
+            let has_room = inflight.len() < ENDING_MAX;
+            if next_expiry.is_some_and(|due| due <= now) && has_room && pause <= now {
                 if planted::is(Bug::ExpiryUnconfirmed) || self.leadership.confirm(term).await {
-                    // Some have ended meanwhile.
-                    while inflight.try_join_next().is_some() {}
-                    let room = self.config.revokes_inflight_max - inflight.len();
-                    let ids = self.lessor().expired(Instant::now(), budget.take(Instant::now(), room));
-                    ids.into_iter().for_each(|id| _ = inflight.spawn_boxed(self.end(id, term)));
+                    let ids = self.lessor().expired(Instant::now(), self.config.revokes_per_proof_max);
+                    inflight.spawn_boxed(self.end(ids, term));
                 } else {
                     pause = Instant::now() + self.config.retry_after;
                 }
                 continue;
             }
-            let expiry = next_expiry.map(|due| due.max(pause).max(budget.next(now)));
+            let expiry = next_expiry.map(|due| due.max(pause));
             let checkpoint = next_checkpoint.filter(|_| checkpointing.is_empty());
-            let due = expiry.filter(|_| room > 0).into_iter().chain(checkpoint).min().unwrap_or(now + SLEEP_MAX);
+            let due = expiry.filter(|_| has_room).into_iter().chain(checkpoint).min().unwrap_or(now + SLEEP_MAX);
             tokio::select! {
                 _ = inflight.join_next(), if !inflight.is_empty() => {}
                 _ = checkpointing.join_next(), if !checkpointing.is_empty() => {}
@@ -141,20 +137,26 @@ impl Expiry {
         }
     }
 
-    /// Proposes the end of a lease that this member found expired as leader of `term`.
-    fn end(&self, id: i64, term: u64) -> impl Future<Output = ()> + Send + 'static {
+    /// Proposes the ends of leases that this member found expired as leader of `term`, one batch after the other.
+    fn end(&self, ids: Vec<i64>, term: u64) -> impl Future<Output = ()> + Send + 'static {
         let (lessor, leadership) = (Arc::clone(&self.lessor), Arc::clone(&self.leadership));
         let (expired_total, retry_after) = (self.expired_total.clone(), self.config.retry_after);
+        let mvcc = self.mvcc.clone();
+        let keys_max = self.config.revoked_keys_max;
         async move {
-            match leadership.propose(Command::LeaseExpire { id, term }).await {
-                Ok(outcome) => expired_total.inc_by(u64::from(outcome.is_ok())),
-                Err(error) => {
+            let batches = simulated::blocking(move || batches(&mvcc, ids, keys_max)).await;
+            for batch in batches.expect("counting keys does not panic") {
+                let ends = batch.iter().map(|&id| leadership.propose(Command::LeaseExpire { id, term }));
+                let outcomes = futures::future::join_all(ends).await;
+                expired_total.inc_by(outcomes.iter().filter(|outcome| matches!(outcome, Ok(Ok(_)))).count() as u64);
+                if let Some((id, Err(error))) = batch.iter().zip(&outcomes).find(|(_, outcome)| outcome.is_err()) {
                     tracing::warn!(target: "lease", lease = %format_args!("{id:016x}"), %error, "failed to revoke expired leases");
                 }
+                // Without effect where it was applied: the lease is gone.
+                let retry = Instant::now() + retry_after;
+                let mut lessor = lessor.lock().expect("no holder panics");
+                batch.iter().for_each(|id| lessor.not_ended(*id, retry));
             }
-            // Without effect where it was applied: the lease is gone.
-            let retry = Instant::now() + retry_after;
-            lessor.lock().expect("no holder panics").not_ended(id, retry);
         }
     }
 
@@ -181,27 +183,23 @@ impl Expiry {
     }
 }
 
-impl Budget {
-    fn new(second_max: usize) -> Budget {
-        Budget { second_max, left: second_max, renewed: Instant::now() }
-    }
-
-    fn left(&mut self, now: Instant) -> usize {
-        if now >= self.renewed + Duration::from_secs(1) {
-            (self.left, self.renewed) = (self.second_max, now);
+/// Splits `ids` into batches of at most `keys_max` keys. A lease with more is a batch of its own.
+fn batches(mvcc: &Mvcc, ids: Vec<i64>, keys_max: usize) -> Vec<Vec<i64>> {
+    mvcc.read(|view| {
+        let mut batches: Vec<Vec<i64>> = Vec::new();
+        let mut room = 0;
+        for id in ids {
+            // Apply meets the same error, and reports it.
+            let keys = view.count_lease_keys(id, keys_max).unwrap_or(keys_max);
+            match batches.last_mut() {
+                Some(batch) if keys <= room => batch.push(id),
+                _ => {
+                    batches.push(vec![id]);
+                    room = keys_max;
+                }
+            }
+            room -= keys;
         }
-        self.left
-    }
-
-    /// Up to `wanted` of what is left.
-    fn take(&mut self, now: Instant, wanted: usize) -> usize {
-        let taken = self.left(now).min(wanted);
-        self.left -= taken;
-        taken
-    }
-
-    /// When something is left.
-    fn next(&self, now: Instant) -> Instant {
-        if self.left > 0 { now } else { self.renewed + Duration::from_secs(1) }
-    }
+        batches
+    })
 }

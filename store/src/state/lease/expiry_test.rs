@@ -12,6 +12,8 @@ use tokio_util::sync::CancellationToken;
 use super::{Config, Expiry, Leadership, Lessor};
 use crate::state::command::Unserved;
 use crate::state::command::{Command, Outcome, Refusal};
+use crate::state::mvcc::{Mvcc, Writer};
+use crate::storage::engine::mem::MemEngine;
 
 /// A log of one member, that applies at once after a round trip.
 struct Log {
@@ -68,6 +70,7 @@ impl Leadership for Log {
 
 struct Running {
     log: Arc<Log>,
+    writer: Writer,
     lessor: Arc<Mutex<Lessor>>,
     expired_total: IntCounter,
     shutdown: CancellationToken,
@@ -89,10 +92,11 @@ fn start(term: Option<u64>) -> Running {
     let expired_total = IntCounter::new("expired", "expired").unwrap();
     let leadership = Arc::clone(&log) as Arc<dyn Leadership>;
     let config = Config::new(Duration::from_secs(1));
-    let expiry = Expiry::new(Arc::clone(&lessor), leadership, config, expired_total.clone());
+    let (mvcc, writer) = Mvcc::open(Arc::new(MemEngine::new()), Default::default()).unwrap();
+    let expiry = Expiry::new(mvcc, Arc::clone(&lessor), leadership, config, expired_total.clone());
     let shutdown = CancellationToken::new();
     let service = fairlead_task::spawn(expiry.run(shutdown.clone()));
-    Running { log, lessor, expired_total, shutdown, service }
+    Running { log, writer, lessor, expired_total, shutdown, service }
 }
 
 impl Running {
@@ -175,22 +179,33 @@ async fn an_end_that_was_not_applied_is_proposed_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_ends_are_proposed_within_both_bounds() {
+async fn twenty_thousand_ends_take_few_round_trips_and_are_bounded() {
     let running = start(Some(4));
     sleep(Duration::from_millis(1)).await;
-    (0..2500).for_each(|id| running.grant(id, 2));
-    sleep(Duration::from_secs(2)).await;
-    let start = Instant::now();
-    let mut times = Vec::new();
-    for _ in 0..2500 {
-        times.push(running.next(start).await.0);
+    (0..20_000).for_each(|id| running.grant(id, 2));
+    sleep(Duration::from_secs(2) + 50 * ROUND_TRIP).await;
+    assert_eq!(running.expired_total.get(), 20_000);
+    assert!(running.log.inflight_most.load(Ordering::SeqCst) <= 2048);
+    running.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn leases_with_many_keys_are_not_ended_together() {
+    let mut running = start(Some(4));
+    sleep(Duration::from_millis(1)).await;
+    let mut group = running.writer.begin();
+    for n in 0..6_000 {
+        let put = fairlead_proto::served::etcdserverpb::PutRequest {
+            key: n.to_string().into(),
+            lease: 1 + n % 6,
+            ..Default::default()
+        };
+        group.put(&put, &|_| true).unwrap().unwrap();
     }
-    assert_eq!(running.log.inflight_most.load(Ordering::SeqCst), 16);
-    for second in 0..times.last().unwrap().as_secs() {
-        let within = times.iter().filter(|at| at.as_secs() == second).count();
-        assert!(within <= 1016, "{within} in second {second}");
-    }
-    assert!(*times.last().unwrap() < Duration::from_secs(4), "{:?}", times.last());
+    group.commit().unwrap();
+    (1..=6).for_each(|id| running.grant(id, 2));
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!((running.expired_total.get(), running.log.inflight_most.load(Ordering::SeqCst)), (6, 2));
     running.stop().await;
 }
 

@@ -166,7 +166,7 @@ impl Members {
     }
 
     /// Runs `change`, which returns whether it has changed anything, and returns that.
-    pub(super) fn change_roster(&self, change: impl FnOnce(&mut Roster) -> bool) -> bool {
+    pub(crate) fn change_roster(&self, change: impl FnOnce(&mut Roster) -> bool) -> bool {
         self.roster.send_if_modified(change)
     }
 

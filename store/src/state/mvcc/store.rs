@@ -227,6 +227,11 @@ impl Mvcc {
         // The engine waits for open snapshots, and on an idle store nothing else would close the cached one.
         self.shared.reads.invalidate();
         fail::fail_point!("defragBeforeRename");
+        self.forget_peak_size();
+    }
+
+    /// Lowers the total size to what is in use.
+    pub(crate) fn forget_peak_size(&self) {
         let mut local = self.shared.lock_sizes();
         local.sizes.total = local.sizes.in_use;
         local.defragmented = true;

@@ -32,6 +32,7 @@ use super::record::{KeyValue, kv_offset};
 use super::revision::{Compaction, Revision, State};
 use super::store::read_state;
 use super::txn;
+use super::usage::Mark;
 use crate::storage::engine::{self, Direction, Family, Snapshot, schema};
 
 /// Bytes that a hash holds at a time, where the store's configuration says nothing else.
@@ -87,6 +88,22 @@ impl<'a> View<'a> {
 
     pub(super) fn live_bytes_at_compaction(&self) -> i64 {
         self.state.account.compact_live
+    }
+
+    /// The size account's counters now.
+    pub(crate) fn mark(&self) -> Mark {
+        let account = self.state.account;
+        Mark { revision: self.revision(), written: account.written, live: account.live }
+    }
+
+    /// The same at the compact revision.
+    pub(crate) fn compaction_mark(&self) -> Mark {
+        let account = self.state.account;
+        Mark { revision: self.compact_revision(), written: account.compact_written, live: account.compact_live }
+    }
+
+    pub(crate) fn bytes_in_use(&self) -> i64 {
+        self.state.account.sizes().in_use
     }
 
     pub(crate) fn snapshot(&self) -> &'a dyn Snapshot {

@@ -102,7 +102,16 @@ pub(super) fn fuzz(data: &[u8]) {
 
 /// The auth revision in a token, without verifying it.
 pub(super) fn claimed_revision(token: &[u8]) -> Option<u64> {
-    decode::<Claims>(token.split(|byte| *byte == b'.').nth(1)?).map(|claims| claims.revision as u64)
+    claims(token).map(|claims| claims.revision as u64)
+}
+
+/// The user in a token, without verifying it.
+pub(super) fn claimed_user(token: &[u8]) -> Option<String> {
+    claims(token).map(|claims| claims.username)
+}
+
+fn claims(token: &[u8]) -> Option<Claims> {
+    decode(token.split(|byte| *byte == b'.').nth(1)?)
 }
 
 fn decode<T: DeserializeOwned>(part: &[u8]) -> Option<T> {

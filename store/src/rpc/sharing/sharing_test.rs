@@ -1,0 +1,126 @@
+//! Sharing as clients of the services meet it.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use fairlead_proto::served::etcdserverpb as pb;
+use futures::FutureExt as _;
+use pb::kv_server::Kv as _;
+use pb::lease_server::Lease as _;
+use pb::maintenance_server::Maintenance as _;
+use tonic::Request;
+
+use super::*;
+use crate::base::simulated;
+use crate::rpc::testing::{MEMBER, context_with};
+use crate::rpc::{KvService, LeaseService, MaintenanceService};
+use crate::state::quota::{ABOVE_QUOTA, Quota};
+
+const QUOTA: i64 = 1 << 20;
+const NOSPACE: pb::AlarmType = pb::AlarmType::Nospace;
+
+fn from<T>(host: u8, message: T) -> Request<T> {
+    let remote = Remote::Tcp(([10, 0, 0, host], 1000).into());
+    let mut request = Request::new(message);
+    request.extensions_mut().insert(Connection { listener: "client", remote, is_tls: false, certificate: None });
+    request
+}
+
+async fn put(ctx: &Context, host: u8, key: &str, value_bytes: usize) -> Result<(), Status> {
+    let put = pb::PutRequest { key: key.to_owned().into(), value: vec![0; value_bytes].into(), ..Default::default() };
+    KvService::new(ctx.clone()).put(from(host, put)).await.map(drop)
+}
+
+async fn fill(ctx: &Context) {
+    for n in 0.. {
+        if let Err(refused) = put(ctx, 1, &format!("/junk/a/{n}"), 5_000).await {
+            return assert_eq!(refused.message(), NO_SPACE.text);
+        }
+    }
+}
+
+async fn delete_and_compact(ctx: &Context) {
+    let kv = KvService::new(ctx.clone());
+    let delete = pb::DeleteRangeRequest { key: "/junk/".into(), range_end: "/junk0".into(), prev_kv: false };
+    kv.delete_range(Request::new(delete)).await.unwrap();
+    kv.compact(Request::new(pb::CompactionRequest { revision: ctx.mvcc.revision(), physical: false })).await.unwrap();
+}
+
+async fn errors(ctx: &Context) -> Vec<String> {
+    MaintenanceService::new(ctx.clone()).status(Request::new(pb::StatusRequest {})).await.unwrap().into_inner().errors
+}
+
+fn with_quota() -> Context {
+    context_with(|parts| parts.quota = Quota::from_flag(QUOTA)).0
+}
+
+#[tokio::test]
+async fn a_runaway_is_refused_and_named_while_others_write_and_no_alarm_is_raised() {
+    let ctx = with_quota();
+    put(&ctx, 2, "/leases/a/1", 100).await.unwrap();
+    assert!(errors(&ctx).await.is_empty());
+    fill(&ctx).await;
+    put(&ctx, 2, "/leases/a/1", 100).await.unwrap();
+    LeaseService::new(ctx.clone()).lease_grant(from(2, pb::LeaseGrantRequest { id: 0, ttl: 60 })).await.unwrap();
+    assert_eq!(errors(&ctx).await, [ABOVE_QUOTA]);
+    assert!(ctx.sharing().accounts.largest_writers().starts_with("10.0.0.1 /junk/a/ 99%"));
+    assert_eq!(ctx.metrics.sharing.no_space_total.get(), 1);
+
+    delete_and_compact(&ctx).await;
+    put(&ctx, 1, "/junk/a/again", 5_000).await.unwrap();
+    assert!(errors(&ctx).await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_alarm_of_a_lone_writer_ends_by_itself_also_after_a_restart_and_an_operators_stays() {
+    simulated::this_thread(1);
+    let directory = tempfile::tempdir().unwrap();
+    let run_for = async |ctx: &Context, seconds| {
+        tokio::time::timeout(Duration::from_secs(seconds), run(ctx.clone(), directory.path().into()))
+            .await
+            .unwrap_err();
+        ctx.alarms.is_active(MEMBER, NOSPACE)
+    };
+    let ctx = with_quota();
+    assert!(!run_for(&ctx, 1).await);
+    fill(&ctx).await;
+    assert!(run_for(&ctx, 60).await && ctx.size() < QUOTA);
+    delete_and_compact(&ctx).await;
+    assert!(run_for(&ctx, 9).await);
+    assert!(ctx.mvcc.sizes().total < QUOTA / 10, "no defragment is needed");
+
+    let restarted = with_quota();
+    restarted.alarms.activate(MEMBER, NOSPACE);
+    assert!(!run_for(&restarted, 12).await);
+    restarted.alarms.activate(MEMBER, NOSPACE);
+    assert!(run_for(&restarted, 60).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_in_flight_cannot_use_up_the_reserve() {
+    let (ctx, single) = context_with(|parts| parts.quota = Quota::from_flag(QUOTA));
+    single.stalled.store(true, Ordering::SeqCst);
+    let mut puts = Box::pin(futures::future::join_all((0..100).map(|_| put(&ctx, 1, "/junk/a/1", 20_000))));
+    tokio::time::timeout(Duration::from_secs(1), &mut puts).await.unwrap_err();
+    let in_flight = ctx.sharing().space.in_flight_bytes.load(Ordering::SeqCst);
+    assert!((60_000..100_000).contains(&in_flight), "{in_flight}");
+    drop(puts);
+    single.stalled.store(false, Ordering::SeqCst);
+    put(&ctx, 1, "/junk/a/1", 20_000).now_or_never().unwrap().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_takes_no_responses_waits_alone() {
+    simulated::this_thread(1);
+    let (ctx, _) = context_with(|parts| parts.limits.unsent_bytes_max = 150_000);
+    put(&ctx, 1, "/a/b/1", 100_000).await.unwrap();
+    let kv = KvService::new(ctx.clone());
+    let all = pb::RangeRequest { key: "/a/b/".into(), range_end: "/a/b0".into(), ..Default::default() };
+    let list = |host| kv.range(from(host, all.clone()));
+    let unsent = (list(1).await.unwrap(), list(1).await.unwrap());
+    let mut waiting = Box::pin(futures::future::join_all((0..10).map(|_| list(1).map(|response| response.is_ok()))));
+    tokio::time::timeout(Duration::from_secs(60), &mut waiting).await.unwrap_err();
+    list(2).await.unwrap();
+    drop(unsent);
+    assert_eq!(waiting.await, [true; 10]);
+}
