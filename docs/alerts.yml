@@ -9,6 +9,31 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped."
           runbook_url: file:///usr/share/doc/fairlead/docs/runbooks/alerts.md#fairleadmemberdown
+      - alert: FairleadMajorityDown
+        # A standby that is down must not count against a cluster that has a leader.
+        expr: >-
+          avg by (job) (up{job=~".*fairlead.*"}) <= 0.5
+          unless on (job) etcd_server_has_leader{job=~".*fairlead.*"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Half or more of the members in {{ $labels.job }} cannot be scraped, and no other has a leader."
+          runbook_url: file:///usr/share/doc/fairlead/docs/runbooks/alerts.md#fairleadmajoritydown
+      - alert: FairleadNoTargets
+        expr: absent(up{job=~".*fairlead.*"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus knows no member of the store, so no other alert can fire."
+          runbook_url: file:///usr/share/doc/fairlead/docs/runbooks/alerts.md#fairleadnotargets
+      - alert: FairleadWritesRefused
+        expr: >-
+          increase(fairlead_writes_refused_no_space_total{job=~".*fairlead.*"}[5m]) > 0
+          or increase(fairlead_writes_refused_too_many_total{job=~".*fairlead.*"}[5m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes, because it is full or too many are waiting."
+          runbook_url: file:///usr/share/doc/fairlead/docs/runbooks/alerts.md#fairleadwritesrefused
       - alert: FairleadNoLeader
         expr: etcd_server_has_leader{job=~".*fairlead.*"} == 0
         for: 1m

@@ -25,6 +25,7 @@ const CLUSTER_EXAMPLES: &[Example] = &[
     ("Show what followed from the latest change of an object.", "trace deployment/web"),
     ("List the changes of an object, also of a deleted one.", "history configmap/settings"),
     ("Follow the logs of all pods with a label.", "logs -l app=web --tail 20 --follow"),
+    ("Print a pod as the apiserver has stored it.", "get /registry/pods/default/web --endpoints http://127.0.0.1:2379"),
     ("Show the cluster of your kubeconfig.", "dashboard"),
     ("Show only a store.", "dashboard --endpoints http://127.0.0.1:2379"),
     ("On a remaining server, remove the server n3.", "remove-server n3"),

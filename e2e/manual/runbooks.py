@@ -245,10 +245,14 @@ def expired_certificate():
 
 def full_quota():
     wait_for("{ head -c 700000 /dev/urandom | base64 | etcdctl put large 2>&1 || true; } | grep 'database space exceeded'")
-    wait_for("etcdctl alarm list | grep NOSPACE")
-    assert "see: docs/runbooks/full-disk.md" in run(1, "fairlead doctor", status=1)
+    assert "see: docs/runbooks/slow-or-full.md" in run(1, "fairlead doctor", status=1)
+    run(1, "etcdctl put /leases/renewed 1")
+    with Page("runbooks/slow-or-full.md") as page:
+        page.run(1, "top\n")
+        assert page.run(1, "top --written").splitlines()[2].endswith("(no prefix)")
+        assert page.run(1, "fairlead du").splitlines()[1].endswith("(no prefix)")
     with Page("runbooks/full-disk.md") as page:
-        for text in "df -h", "compaction", "defrag", "alarm disarm":
+        for text in "df -h", "compaction":
             page.run(1, text)
         page.final_check()
     run(1, "etcdctl put large ''")

@@ -9,6 +9,9 @@ use std::fmt;
 /// A member's own state, which says nothing of the others.
 const NO_LEADER: &str = "etcdserver: no leader";
 
+/// A member is above its quota without an alarm.
+const ABOVE_QUOTA: &str = "fairlead: the quota is reached";
+
 /// What a caller has found out about the quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Quorum {
@@ -27,6 +30,8 @@ pub enum Refusal {
     Corrupt(String),
     /// The alarm NOSPACE.
     NoSpace(String),
+    /// The quota is reached, and only the largest writers are refused.
+    AboveQuota,
     /// Any other error of a member's status.
     Other(String),
 }
@@ -41,6 +46,7 @@ impl Refusal {
         match field("alarm:") {
             Some("NOSPACE") => Refusal::NoSpace(member),
             Some("CORRUPT") => Refusal::Corrupt(member),
+            _ if error.starts_with(ABOVE_QUOTA) => Refusal::AboveQuota,
             _ => Refusal::Other(error.to_owned()),
         }
     }
@@ -53,6 +59,7 @@ impl fmt::Display for Refusal {
             Refusal::NoSpace(member) => {
                 write!(out, "member {member} has the alarm NOSPACE, since its quota or its disk is full")
             }
+            Refusal::AboveQuota => write!(out, "its quota is reached, and the largest writers are refused"),
             Refusal::Other(error) => write!(out, "a member reports: {error}"),
         }
     }
@@ -129,9 +136,13 @@ impl Health {
             Health::Refusing(refusals) => match refusals.first()? {
                 Refusal::Corrupt(_) => ("Repair the member whose data differs.", "docs/runbooks/damaged-member.md"),
                 Refusal::NoSpace(_) => (
-                    "If a disk is full, free space on it. If the quota is reached, compact the history, and run \
-                     `etcdctl defrag --cluster` and `etcdctl alarm disarm`. Reads and deletes still work.",
+                    "If a disk is full, free space on it. If the quota is reached, delete keys and compact the history; \
+                     etcd then also needs `etcdctl defrag --cluster` and `etcdctl alarm disarm`. Reads and deletes still work.",
                     "docs/runbooks/full-disk.md",
+                ),
+                Refusal::AboveQuota => (
+                    "Find the writer with `fairlead top --written`, stop it, and delete its keys. Leases, locks and deletes still work.",
+                    "docs/runbooks/slow-or-full.md",
                 ),
                 Refusal::Other(_) => ("Run `fairlead doctor` on a member.", "docs/runbooks/troubleshooting.md"),
             },
@@ -168,5 +179,6 @@ mod tests {
         assert_eq!(health(lost, &["alarm:NOSPACE"]), Health::NoQuorum("lost".to_owned()));
         assert!(health(unknown, &["alarm:NOSPACE"]).is_failing());
         assert!(health(Quorum::Present, &["fairlead: the cluster is fenced"]).is_failing());
+        assert_eq!(health(Quorum::Present, &[ABOVE_QUOTA]).remedy().unwrap().runbook, "docs/runbooks/slow-or-full.md");
     }
 }

@@ -19,7 +19,7 @@ pub type Group = (&'static str, &'static str);
 
 /// The groups with which the help of both binaries begins.
 pub const STORE_GROUPS: [Group; 3] = [
-    ("Run and maintain the store", "store snapshot member doctor certs pod"),
+    ("Run and maintain the store", "store snapshot member doctor top du get certs pod"),
     ("Test it under faults", "chaos demo bench"),
     ("Move from etcd, or back", "trial import-ahead back-to-etcd"),
 ];

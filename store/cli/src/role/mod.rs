@@ -12,6 +12,7 @@ mod runbook;
 mod snapshot;
 pub mod store;
 mod trial;
+mod usage;
 pub mod version;
 mod workers;
 
@@ -29,6 +30,10 @@ pub enum Tool {
     Member(member::Args),
     /// Check data directories, disks, peers, clocks, ports and certificates.
     Doctor(doctor::Args),
+    /// Show which clients load the store, and under which prefixes.
+    Top(usage::top::Args),
+    /// Show which prefixes take the space of a store, also of etcd.
+    Du(usage::du::Args),
     /// Save, verify or restore a snapshot.
     Snapshot(snapshot::Snapshot),
     /// Join a running etcd as a learner, apply its log, and compare the result with every member.
@@ -46,6 +51,8 @@ impl Tool {
             Tool::Certs(args) => certs::run(args),
             Tool::Member(args) => member::run(args),
             Tool::Doctor(args) => doctor::run(args),
+            Tool::Top(args) => usage::top::run(args),
+            Tool::Du(args) => usage::du::run(args),
             Tool::Snapshot(args) => snapshot::run(args),
             Tool::Trial(args) => trial::run(args),
             Tool::BackToEtcd(args) => back::run(args),

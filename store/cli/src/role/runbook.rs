@@ -13,6 +13,7 @@ pub(super) const ARCHIVE_WARNING: &str = "docs/runbooks/alerts.md#fairleadarchiv
 pub(super) const NO_SPACE: &str = "docs/runbooks/full-disk.md";
 pub(super) const FULL_DISK: &str = "docs/runbooks/full-disk.md#the-disk-is-full";
 pub(super) const FULL_QUOTA: &str = "docs/runbooks/full-disk.md#the-quota-is-reached";
+pub(super) const SLOW_OR_FULL: &str = "docs/runbooks/slow-or-full.md";
 pub(super) const LOST_DISK: &str = "docs/runbooks/lost-disk.md";
 pub(super) const LOST_QUORUM: &str = "docs/runbooks/lost-quorum.md";
 pub(super) const RESTORE_ARCHIVE: &str = "docs/runbooks/restore-store.md#from-an-archive";

@@ -32,12 +32,15 @@ pub(super) fn check(survey: &Survey, readiness: &[Check]) -> Vec<Check> {
             "NOSPACE" if has_full_disk => (", because its disk is nearly full", advice::full_disk()),
             "NOSPACE" if is_large => (
                 ", because its database has reached the quota",
-                Advice::new("compacting and defragmenting, then `etcdctl alarm disarm`", runbook::FULL_QUOTA),
+                Advice::new(
+                    "deleting keys and compacting; `top --written` and `du` name the writer and its keys",
+                    runbook::FULL_QUOTA,
+                ),
             ),
             "NOSPACE" => (
                 "",
                 Advice::new(
-                    "checking its disk and its quota; only the quota's alarm needs `etcdctl alarm disarm`",
+                    "checking its disk and its quota; then `etcdctl alarm disarm` if it is stopped, runs 0.6.0 or etcd, or if a person raised this",
                     runbook::NO_SPACE,
                 ),
             ),

@@ -2,13 +2,13 @@
 
 use fairlead_http::resolve;
 use fairlead_store::base::config::{Config, Url};
-use fairlead_store::state::fence;
+use fairlead_store::state::{fence, quota};
 use futures::future::join_all;
 
 use super::advice::{self, Advice};
 use super::release::{self, Release};
 use super::report::{Check, Level};
-use super::{alarms, archive, certificates, links, network, replicas, sampling};
+use super::{alarms, archive, certificates, clients, links, network, replicas, sampling};
 use crate::etcd_flags::Connection;
 use crate::role::member::survey::{Outsider, Surveyed, label, survey};
 use crate::role::runbook;
@@ -60,6 +60,7 @@ pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check
     let (links, replicas) = tokio::join!(links::check(&survey, connection), replicas::check(&survey, connection));
     let alarms = alarms::check(&survey, &replicas);
     let archive = archive::check(&survey, connection).await;
+    let clients = clients::describe(&survey, connection).await;
     let outsiders = survey.outsiders.iter().map(|Outsider { url, header, has_leader }| {
         let (member, cluster, leader) = (header.member_id, header.cluster_id, if *has_leader { "a" } else { "no" });
         let finding = format!("not in this cluster: member {member:x} of cluster {cluster:x}, with {leader} leader");
@@ -71,7 +72,7 @@ pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check
     });
     let checks =
         std::iter::once(quorum).chain(mixed).chain(outsiders).chain(silent).chain(members.into_iter().flatten());
-    let checks = checks.chain(alarms).chain(links).chain(replicas).chain(archive).chain(own);
+    let checks = checks.chain(alarms).chain(links).chain(replicas).chain(archive).chain(clients).chain(own);
     // The remedies for one member need a quorum.
     let needs_quorum = |check: &Check| matches!(check.runbook, Some(runbook::LOST_DISK | runbook::NO_LEADER));
     checks.map(|it| if !has_quorum && needs_quorum(&it) { it.advised(without_quorum.clone()) } else { it }).collect()
@@ -124,13 +125,15 @@ fn status(each: &Surveyed, release: &Release) -> Check {
     Check::new("member", subject, [&[facts], &errors[..]].concat().join(", "))
         .raise_if(is_fenced, Level::Fail, advice::fenced())
         .raise_if(status.leader == 0, Level::Fail, advice::no_leader())
+        .raise_if(
+            errors.iter().any(|error| error == quota::ABOVE_QUOTA),
+            Level::Fail,
+            Advice::new("`top --written` and `du`, which name the writer and its keys", runbook::SLOW_OR_FULL),
+        )
         .raise_if(!errors.is_empty(), Level::Fail, "reading this member's log")
         .raise_if(
             alarms::is_near_quota(status),
             Level::Warn,
-            Advice::new(
-                "compacting and defragmenting, or a higher --quota-backend-bytes: over 80% is used",
-                runbook::FULL_QUOTA,
-            ),
+            Advice::new("compacting, or a higher --quota-backend-bytes: over 80% is used", runbook::FULL_QUOTA),
         )
 }

@@ -7,6 +7,7 @@ mod advice;
 mod alarms;
 mod archive;
 mod certificates;
+mod clients;
 mod cluster;
 mod data;
 mod links;
