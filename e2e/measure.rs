@@ -25,7 +25,7 @@ async fn a_short_run_has_sane_figures_of_both_targets() -> anyhow::Result<()> {
         targets.push(Target::find("etcd", cache)?);
     }
     let options = Options {
-        workloads: vec![workload::find("put-64")?, workload::find("watch-100-flat")?],
+        workloads: workload::ALL.iter().filter(|it| ["put-64", "watch-100-flat"].contains(&it.name)).collect(),
         repetitions: REPETITIONS,
         settings: Settings { length: Duration::from_millis(600), members: 3, keys: 1_000 },
         targets,

@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn every_aim_is_one_of_a_workload_and_there_is_one_a_figure() {
         for aim in AIMS {
-            workload::find(aim.workload).unwrap();
+            assert!(workload::ALL.iter().any(|workload| workload.name == aim.workload), "{}", aim.workload);
             let same = AIMS.iter().filter(|other| other.workload == aim.workload && other.figure == aim.figure);
             assert_eq!(same.count(), 1, "{} {:?}", aim.workload, aim.figure);
         }

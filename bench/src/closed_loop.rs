@@ -122,8 +122,7 @@ impl Seen {
         };
         sample
             .with(Figure::Rate, units as f64 / self.seconds)
-            .with_some(Figure::P50, millis(latencies, 0.5))
-            .with_some(Figure::P99, millis(latencies, 0.99))
+            .with_latencies(latencies)
             .with_some(Figure::Cpu, self.cpu_seconds.map(|cpu| each(cpu * 1e6)))
             .judged()
     }
@@ -137,6 +136,30 @@ impl Seen {
 /// A quantile in milliseconds.
 pub(crate) fn millis(latencies: &Latencies, part: f64) -> Option<f64> {
     latencies.quantile(part).map(|latency| latency.as_secs_f64() * 1e3)
+}
+
+/// Does all of `work` at the same time.
+pub(crate) async fn all<T: Send + 'static>(
+    work: impl Iterator<Item = impl Future<Output = Result<T, Status>> + Send + 'static>,
+) -> Result<Vec<T>, Status> {
+    JoinSet::from_iter(work).join_all().await.into_iter().collect()
+}
+
+/// The figures of a watch fan-out that has delivered the events of `sample` in `seconds`.
+pub(crate) fn fan_out_sample(
+    sample: Sample,
+    seconds: f64,
+    cpu: Option<f64>,
+    events: &Latencies,
+    puts: &Latencies,
+) -> Sample {
+    let count = sample.operations;
+    let sample = sample.with(Figure::Rate, count as f64 / seconds);
+    sample
+        .with_latencies(events)
+        .with_put_latencies(puts)
+        .with_some(Figure::Cpu, cpu.map(|cpu| cpu * 1e6 / count.max(1) as f64))
+        .judged()
 }
 
 /// Runs the clients until they have nothing left to ask, whatever the time.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use fairlead_proto::etcd::etcdserverpb as pb;
 use fairlead_proto::etcd::etcdserverpb::kv_client::KvClient;
+use tonic::Status;
 use tonic::transport::Channel;
 
 use crate::Error;
@@ -13,11 +14,21 @@ const PAGE_KEYS: i64 = 10_000;
 pub(crate) async fn list(
     kv: &mut KvClient<Channel>,
     range: pb::RangeRequest,
-    mut on_page: impl FnMut(&pb::RangeResponse),
+    on_page: impl FnMut(&pb::RangeResponse),
 ) -> Result<i64, Error> {
-    let (mut request, mut listed) = (pb::RangeRequest { limit: PAGE_KEYS, ..range }, 0);
+    list_by(PAGE_KEYS, kv, range, on_page).await.map_err(Error::request("list"))
+}
+
+/// As [`list`], in pages of `limit` keys.
+pub(crate) async fn list_by(
+    limit: i64,
+    kv: &mut KvClient<Channel>,
+    range: pb::RangeRequest,
+    mut on_page: impl FnMut(&pb::RangeResponse),
+) -> Result<i64, Status> {
+    let (mut request, mut listed) = (pb::RangeRequest { limit, ..range }, 0);
     loop {
-        let page = kv.range(request.clone()).await.map_err(Error::request("list"))?.into_inner();
+        let page = kv.range(request.clone()).await?.into_inner();
         on_page(&page);
         listed += page.kvs.len() as i64;
         let Some(last) = page.kvs.last().filter(|_| page.more) else { return Ok(listed) };

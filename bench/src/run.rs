@@ -79,7 +79,7 @@ async fn on_shared(workload: &'static Workload, running: &mut [Running], options
             let target = &mut running[at];
             let work = async {
                 target.arrange().await?;
-                workload.on_shared(target, &options.settings).await
+                workload.measure(target, &options.settings).await
             };
             outcomes[at].push(outcome(work).await);
         }

@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use crate::closed_loop::millis;
+use crate::latency::Latencies;
+
 /// The part of operations that may fail before a sample proves nothing.
 pub(crate) const ERRORS_PART_MAX: f64 = 0.001;
 
@@ -105,6 +108,18 @@ impl Sample {
             Some(value) => self.with(figure, value),
             None => self,
         }
+    }
+
+    /// Sets the p50 and the p99.
+    #[must_use]
+    pub(crate) fn with_latencies(self, latencies: &Latencies) -> Sample {
+        self.with_some(Figure::P50, millis(latencies, 0.5)).with_some(Figure::P99, millis(latencies, 0.99))
+    }
+
+    /// Sets those of the puts beside what is measured.
+    #[must_use]
+    pub(crate) fn with_put_latencies(self, puts: &Latencies) -> Sample {
+        self.with_some(Figure::PutP50, millis(puts, 0.5)).with_some(Figure::PutP99, millis(puts, 0.99))
     }
 
     /// Says that the sample proves nothing, unless that is known already.

@@ -201,7 +201,7 @@ impl Running {
 
     /// Resident memory of all members.
     pub(crate) fn resident_bytes(&self) -> Result<u64, Error> {
-        let sum: std::io::Result<u64> = self.pids().into_iter().map(cpu::resident_bytes).sum();
+        let sum: std::io::Result<u64> = self.pids().into_iter().map(|pid| cpu::status_bytes(pid, "VmRSS")).sum();
         sum.map_err(Error::files("the memory of a member"))
     }
 

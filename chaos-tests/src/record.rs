@@ -12,6 +12,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use fairlead_proto::etcd::etcdserverpb::StatusResponse;
 use tokio::time::Instant;
 
 use crate::history::{
@@ -162,6 +163,23 @@ impl Recorder {
     /// A member goes on.
     pub fn member(&self, id: u64, step: MemberStep) {
         self.record(&Event::Member(Member { id, step }));
+    }
+
+    /// A member has said how far it is. Returns its revision.
+    pub(crate) fn status(&self, id: u64, status: &StatusResponse) -> i64 {
+        let revision = status.header.as_ref().map_or(0, |header| header.revision);
+        self.member(id, MemberStep::Status { applied: status.raft_applied_index, revision, term: status.raft_term });
+        revision
+    }
+
+    /// Records that a member leads, if it says so in a later term than `newest`, which is a term and its leader. Returns whether it did.
+    pub(crate) fn new_leader(&self, id: u64, status: &StatusResponse, newest: &mut (u64, u64)) -> bool {
+        let is_new = status.leader == status.header.unwrap_or_default().member_id && (status.raft_term, id) > *newest;
+        if is_new {
+            *newest = (status.raft_term, id);
+            self.member(id, MemberStep::Leader { term: status.raft_term });
+        }
+        is_new
     }
 
     /// Operations so far.

@@ -41,46 +41,25 @@ enum Role {
     BackupValues(role::backup_values::Args),
     /// Run one member of the store; takes etcd's flags (see `fairlead store --help`).
     #[command(disable_help_flag = true)]
-    Store {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        args: Vec<OsString>,
-    },
+    Store(Words),
     /// Serve the Kubernetes API; takes kube-apiserver's flags (see `fairlead apiserver --help`).
     #[command(disable_help_flag = true)]
-    Apiserver {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        args: Vec<OsString>,
-    },
+    Apiserver(Words),
     /// Run the controllers; takes kube-controller-manager's flags (see `fairlead controllers --help`).
     #[command(disable_help_flag = true)]
-    Controllers {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        args: Vec<OsString>,
-    },
+    Controllers(Words),
     /// Give LoadBalancers addresses and initialize nodes (see `fairlead cloud-controller-manager --help`).
     #[command(disable_help_flag = true)]
-    CloudControllerManager {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        args: Vec<OsString>,
-    },
+    CloudControllerManager(Words),
     /// Assign pods to nodes; takes kube-scheduler's flags (see `fairlead scheduler --help`).
     #[command(disable_help_flag = true)]
-    Scheduler {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        args: Vec<OsString>,
-    },
+    Scheduler(Words),
     /// Forward traffic for Services to their endpoints; takes kube-proxy's flags (see `fairlead proxy --help`).
     #[command(disable_help_flag = true)]
-    Proxy {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        args: Vec<OsString>,
-    },
+    Proxy(Words),
     /// Run a node's pods; takes the kubelet's flags (see `fairlead nodeagent --help`).
     #[command(disable_help_flag = true)]
-    Nodeagent {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        args: Vec<OsString>,
-    },
+    Nodeagent(Words),
     /// Run one manifest across clusters: a hub, its members, and their status.
     #[command(subcommand)]
     Federation(role::federation::Command),
@@ -125,6 +104,14 @@ enum Role {
     Completion(role::reference::Completion),
     /// Write the man pages into a directory.
     Man(role::reference::Man),
+}
+
+// The words after a role's name. A doc comment here would replace the role's help.
+#[derive(Debug, clap::Args)]
+#[group(skip)]
+struct Words {
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    args: Vec<OsString>,
 }
 
 fn versions() -> Version {
@@ -190,13 +177,13 @@ fn run(role: Role) -> ExitCode {
         Role::Uninstall(options) => role::reset::run_uninstall(&options),
         Role::Supervised(arguments) => role::launcher::supervised(&arguments),
         Role::BackupValues(args) => role::backup_values::run(&args),
-        Role::Store { args } => store::run(args),
-        Role::Apiserver { args } => role::apiserver::run(args),
-        Role::Controllers { args } => role::controllers::run(args),
-        Role::CloudControllerManager { args } => role::cloud::run(args),
-        Role::Scheduler { args } => role::scheduler::run(args),
-        Role::Proxy { args } => role::proxy::run(args),
-        Role::Nodeagent { args } => role::nodeagent::run(args),
+        Role::Store(Words { args }) => store::run(args),
+        Role::Apiserver(Words { args }) => role::apiserver::run(args),
+        Role::Controllers(Words { args }) => role::controllers::run(args),
+        Role::CloudControllerManager(Words { args }) => role::cloud::run(args),
+        Role::Scheduler(Words { args }) => role::scheduler::run(args),
+        Role::Proxy(Words { args }) => role::proxy::run(args),
+        Role::Nodeagent(Words { args }) => role::nodeagent::run(args),
         Role::Federation(command) => role::federation::run(&command),
         Role::FederationControllers(args) => role::federation::controllers(&args),
         Role::Dev(args) => role::dev::run(&args),

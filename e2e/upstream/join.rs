@@ -91,7 +91,7 @@ impl Node {
         let mut command = Command::new("unshare");
         command.args(WRAPPER).arg(&folder).arg(layout.programs());
         let node = Node { process, group, _port: port };
-        node.process.spawn(command, |_| {}, || {})?;
+        node.process.spawn(command, None)?;
         node.process.ready().await?;
         Ok(node)
     }

@@ -62,7 +62,7 @@ impl Stage {
         let ours = (part.make == Make::Ours).then_some((self.ours.as_path(), "apiserver"));
         let mut command = self.layout.command(part.name, ours)?;
         command.args(&part.further);
-        part.process.spawn(command, |_| {}, || {})?;
+        part.process.spawn(command, None)?;
         part.process.ready().await?;
         let Some(url) = &part.url else { return Ok(()) };
         let begun = Instant::now();

@@ -65,10 +65,7 @@ fn scale(text: &str) -> std::result::Result<f64, String> {
 /// Exit status: 0 all samples are valid, 1 a sample is invalid, 2 the command line is wrong, 3 the run failed, 4 a program or root
 /// is missing, 130 interrupted. A missed target is a result, not a failure.
 pub fn run(args: &Args) -> ExitCode {
-    ExitCode::from(prepare_and_measure(args).unwrap_or_else(|(status, error)| {
-        eprintln!("fairlead bench cluster: {error}");
-        status
-    }))
+    command::exit_code("cluster", prepare_and_measure(args))
 }
 
 fn prepare_and_measure(args: &Args) -> std::result::Result<u8, (u8, Error)> {

@@ -6,7 +6,6 @@ use std::path::Path;
 use fairlead_assembly::{Component, ManagerFlags};
 use fairlead_bench_common::control_plane::{ControlPlane, KUBECONFIG};
 use fairlead_bench_common::error::{During as _, Result};
-use fairlead_bench_common::program::Program;
 use fairlead_bench_common::sandbox::Sandbox;
 use fairlead_bench_common::usage::Process;
 use fairlead_client::rest::{Client, Selection};
@@ -17,7 +16,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::objects::NAMESPACE;
-use crate::programs::Programs;
+use crate::programs::{Programs, Side};
 
 /// The benchmark's own requests in flight.
 pub(crate) const CONCURRENCY: usize = 64;
@@ -63,7 +62,7 @@ pub(crate) async fn start(sandbox: &Sandbox, programs: &Programs) -> Result<Clie
 }
 
 /// Starts a scheduler or a controller manager as a single replica without a client rate limit.
-pub(crate) fn start_component(sandbox: &Sandbox, component: Component, program: &Program) -> Result<Process> {
+pub(crate) fn start_component(sandbox: &Sandbox, programs: &Programs, side: Side, part: Component) -> Result<Process> {
     let flags = ManagerFlags::default().kubeconfig(Path::new(KUBECONFIG)).single_unthrottled().without_port().strings();
-    sandbox.start_component(component, program, &flags, &[])
+    sandbox.start_component(part, &programs.of(side, part), &flags, &[])
 }

@@ -32,7 +32,7 @@ pub(crate) async fn measure(sandbox: &Sandbox, programs: &Programs, side: Side, 
     create_all(&deployments, [objects::deployment(0, OLD_IMAGE)]).await?;
     let steps = async {
         sandbox.step("starting the controllers");
-        let controllers = control_plane::start_component(sandbox, Component::Controllers, &programs.controllers(side))?;
+        let controllers = control_plane::start_component(sandbox, programs, side, Component::Controllers)?;
         roll_out(&deployments, &simulator, 0, OLD_IMAGE).await?;
         let started = controllers.cpu_when_quiet().await?;
         sandbox.step("scaling up");

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use fairlead_assembly::Component;
-use fairlead_bench_common::command::{FAILED, print, until_interrupted};
+use fairlead_bench_common::command::{self, print};
 use fairlead_bench_common::control_plane::{ControlPlane, KUBECONFIG, until};
 use fairlead_bench_common::error::{During as _, Error, Result};
 use fairlead_bench_common::program::{Program, fairlead_path};
@@ -199,8 +199,5 @@ async fn measure(args: &Args) -> Result<u8> {
 
 /// Runs the benchmark. Exit status: 0 measured, 1 the idle hub wrote more than heartbeats, 3 the run failed, 130 interrupted.
 pub fn run(args: &Args) -> ExitCode {
-    ExitCode::from(until_interrupted(measure(args)).unwrap_or_else(|error| {
-        eprintln!("fairlead bench federation: {error}");
-        FAILED
-    }))
+    command::run("federation", measure(args))
 }

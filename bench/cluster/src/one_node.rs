@@ -84,9 +84,9 @@ async fn start_upstream(sandbox: &Sandbox, programs: &Programs) -> Result<(Clien
     let mut flags = ManagerFlags::default();
     let scheduler = flags.kubeconfig(Path::new(KUBECONFIG)).set("leader-elect", "false").without_port().strings();
     let controllers = flags.separate_identities().strings();
-    sandbox.start_component(Component::Controllers, &programs.controllers(Side::Upstream), &controllers, &[])?;
-    sandbox.start_component(Component::Scheduler, &programs.scheduler(Side::Upstream), &scheduler, &[])?;
+    sandbox.start_component(Component::Controllers, &programs.upstream(Component::Controllers), &controllers, &[])?;
+    sandbox.start_component(Component::Scheduler, &programs.upstream(Component::Scheduler), &scheduler, &[])?;
     node::wait_for_containerd(sandbox).await?;
-    node::start_agent(sandbox, &programs.nodeagent(Side::Upstream), &[node::CONTAINERD_FLAG])?;
+    node::start_agent(sandbox, &programs.upstream(Component::NodeAgent), &[node::CONTAINERD_FLAG])?;
     Ok((client, begun))
 }

@@ -4,6 +4,7 @@
 
 use std::time::{Duration, Instant};
 
+use fairlead_assembly::Component;
 use fairlead_bench_common::control_plane::until;
 use fairlead_bench_common::error::{During as _, Error, Result, require};
 use fairlead_bench_common::program::Program;
@@ -13,12 +14,12 @@ use fairlead_client::rest::{Client, ListOptions};
 use fairlead_typed::core_v1::{ConfigMap, Node, Pod};
 
 use crate::control_plane::{self, PodWatch, api, create_all};
+use crate::image::ARCHIVE;
 use crate::objects::{self, NAMESPACE};
 use crate::programs::{Programs, Side};
 use crate::report::{Figure, Figures};
 use crate::{image, node};
 
-const ARCHIVE: &str = "image.tar";
 /// The kubelet notices containers once in this period.
 const RELIST_PERIOD: Duration = Duration::from_secs(1);
 
@@ -49,7 +50,7 @@ async fn start_node(sandbox: &Sandbox, programs: &Programs, side: Side, client: 
     object.spec_mut().set_pod_cidr(node::POD_CIDR);
     create_all(&api(client), [object]).await?;
 
-    sandbox.write(ARCHIVE, image::archive()?)?;
+    image::write(sandbox)?;
     let runtime: &[&str] = match side {
         Side::Fairlead => &["--runtime=embedded", "--image-archive", ARCHIVE],
         Side::Upstream => {
@@ -63,7 +64,7 @@ async fn start_node(sandbox: &Sandbox, programs: &Programs, side: Side, client: 
     };
     sandbox.step("waiting for a Ready node");
     let flags = [runtime, &["--kube-api-qps=100000", "--kube-api-burst=100000"]].concat();
-    node::start_agent(sandbox, &programs.nodeagent(side), &flags)?;
+    node::start_agent(sandbox, &programs.of(side, Component::NodeAgent), &flags)?;
     until(async || node::is_ready(client).await).await
 }
 

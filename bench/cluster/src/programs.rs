@@ -57,20 +57,14 @@ impl Programs {
         Program::plain(self.kubernetes.join(component.upstream()))
     }
 
-    pub(crate) fn scheduler(&self, side: Side) -> Program {
-        self.choose(side, &self.scheduler, Component::Scheduler)
-    }
-
-    pub(crate) fn controllers(&self, side: Side) -> Program {
-        self.choose(side, &self.controllers, Component::Controllers)
-    }
-
-    pub(crate) fn nodeagent(&self, side: Side) -> Program {
-        self.choose(side, &self.nodeagent, Component::NodeAgent)
-    }
-
-    fn choose(&self, side: Side, ours: &Program, component: Component) -> Program {
-        if side == Side::Fairlead { ours.clone() } else { self.upstream(component) }
+    pub(crate) fn of(&self, side: Side, component: Component) -> Program {
+        match (side, component) {
+            (Side::Upstream, _) => self.upstream(component),
+            (_, Component::Scheduler) => self.scheduler.clone(),
+            (_, Component::Controllers) => self.controllers.clone(),
+            (_, Component::NodeAgent) => self.nodeagent.clone(),
+            _ => self.server(component.command()),
+        }
     }
 
     /// Checks that the workloads can run, and returns the distinct versions of their programs.
@@ -91,14 +85,14 @@ impl Programs {
     }
 
     fn needed(&self, workload: Workload) -> Result<Vec<Program>> {
-        let sides = [Side::Fairlead, Side::Upstream];
+        let both = |component| [Side::Fairlead, Side::Upstream].map(|side| self.of(side, component));
         let mut needed = vec![self.server("store")];
         match workload {
-            Workload::Schedule(_) => needed.extend(sides.map(|side| self.scheduler(side))),
-            Workload::Deployment => needed.extend(sides.map(|side| self.controllers(side))),
+            Workload::Schedule(_) => needed.extend(both(Component::Scheduler)),
+            Workload::Deployment => needed.extend(both(Component::Controllers)),
             Workload::PodStart => {
                 on_path("busybox")?;
-                needed.extend(sides.map(|side| self.nodeagent(side)));
+                needed.extend(both(Component::NodeAgent));
             }
             Workload::Idle | Workload::Start => {
                 let upstream =

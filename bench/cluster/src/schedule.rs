@@ -35,7 +35,7 @@ pub(crate) async fn measure(
     let mut watch = PodWatch::open(&client, "spec.nodeName!=").await;
 
     sandbox.step("waiting for all pods to be bound");
-    let scheduler = control_plane::start_component(sandbox, Component::Scheduler, &programs.scheduler(side))?;
+    let scheduler = control_plane::start_component(sandbox, programs, side, Component::Scheduler)?;
     let (mut bound, mut first) = (HashMap::new(), None);
     while bound.len() < pods {
         let change = watch.changes.next().await.ok_or_else(|| Error::new("the watch of pods has ended".to_owned()))?;

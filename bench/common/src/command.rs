@@ -2,11 +2,12 @@
 
 use std::io::Write as _;
 use std::path::Path;
+use std::process::ExitCode;
 
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::error::{During as _, Result};
+use crate::error::{During as _, Error, Result};
 
 /// The exit status of a run that failed.
 pub const FAILED: u8 = 3;
@@ -26,6 +27,19 @@ pub fn until_interrupted(measure: impl Future<Output = Result<u8>>) -> Result<u8
             status = measure => status,
         }
     })
+}
+
+/// The exit code of `fairlead bench NAME`. An error is printed, and comes with its exit status.
+pub fn exit_code(name: &str, result: std::result::Result<u8, (u8, Error)>) -> ExitCode {
+    ExitCode::from(result.unwrap_or_else(|(status, error)| {
+        eprintln!("fairlead bench {name}: {error}");
+        status
+    }))
+}
+
+/// The whole of a benchmark that has no checks before [`until_interrupted`].
+pub fn run(name: &str, measure: impl Future<Output = Result<u8>>) -> ExitCode {
+    exit_code(name, until_interrupted(measure).map_err(|error| (FAILED, error)))
 }
 
 async fn interrupted() -> Result<()> {

@@ -116,7 +116,13 @@ impl Sandbox {
     }
 
     /// Starts a program that must keep running until the end of the sample.
-    pub fn start(&self, name: &'static str, program: &Program, flags: &[&str], stop: Stop) -> Result<Process> {
+    pub fn start(
+        &self,
+        name: &'static str,
+        program: &Program,
+        flags: &[impl AsRef<str>],
+        stop: Stop,
+    ) -> Result<Process> {
         let process = self.spawn(name, program, flags, stop)?;
         self.started.borrow_mut().push((name, process.clone()));
         Ok(process)
@@ -161,8 +167,8 @@ impl Sandbox {
         Ok(self.log_tail(name))
     }
 
-    fn spawn(&self, name: &str, program: &Program, flags: &[&str], stop: Stop) -> Result<Process> {
-        let words = program.words().chain(flags.iter().map(Into::into));
+    fn spawn(&self, name: &str, program: &Program, flags: &[impl AsRef<str>], stop: Stop) -> Result<Process> {
+        let words = program.words().chain(flags.iter().map(|flag| flag.as_ref().into()));
         let bytes: Vec<u8> = words.flat_map(|word| word.into_vec().into_iter().chain([0])).collect();
         self.write(&format!("{name}.args"), bytes)?;
         let signal = match stop {

@@ -44,10 +44,7 @@ pub struct Args {
 /// Exit status: 0 all lines arrived once, 3 the run failed, 130 interrupted. A missed target is a result, not a failure.
 pub fn run(args: &Args) -> ExitCode {
     let result = args.ship_to.map_or_else(|| until_interrupted(measure(args)), sample::ship);
-    ExitCode::from(result.unwrap_or_else(|error| {
-        eprintln!("fairlead bench logs: {error}");
-        FAILED
-    }))
+    command::exit_code("logs", result.map_err(|error| (FAILED, error)))
 }
 
 fn row(figure: &str, [measured, base, result]: [f64; 3], unit: &str, target: f64) -> String {

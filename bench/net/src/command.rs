@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::ValueEnum as _;
-use fairlead_bench_common::command::{self, FAILED, PRECONDITION, print, until_interrupted};
+use fairlead_bench_common::command::{self, FAILED, PRECONDITION, print};
 use fairlead_bench_common::error::Result;
 use fairlead_errors::chain;
 
@@ -73,10 +73,7 @@ pub fn run(args: &Args) -> ExitCode {
         eprintln!("fairlead bench net: it needs root, to create network namespaces");
         return ExitCode::from(PRECONDITION);
     }
-    ExitCode::from(until_interrupted(measure(args)).unwrap_or_else(|error| {
-        eprintln!("fairlead bench net: {error}");
-        FAILED
-    }))
+    command::run("net", measure(args))
 }
 
 async fn measure(args: &Args) -> Result<u8> {

@@ -11,22 +11,14 @@ use super::list::{self, Way};
 use super::pods;
 use crate::Error;
 use crate::sample::{Figure, Sample};
-use crate::target::{Running, Target};
-use crate::workload::Settings;
+use crate::target::Running;
 
 /// A process rests when it has used less than this part of a core for [`REST`].
 const RESTING_CPU_PART: f64 = 0.05;
 const REST: Duration = Duration::from_secs(2);
 const REST_WITHIN: Duration = Duration::from_secs(30);
 
-pub(super) async fn measure(target: &Target, settings: &Settings) -> Result<Sample, Error> {
-    let running = target.start(settings.members, Vec::new()).await?;
-    let sample = on(&running, settings.keys).await;
-    running.end().await?;
-    sample
-}
-
-async fn on(running: &Running, pods: u64) -> Result<Sample, Error> {
+pub(super) async fn measure(running: &Running, pods: u64) -> Result<Sample, Error> {
     let start = running.apiserver()?.ready_after;
     let idle = resting_megabytes(running).await?;
     let (filled, path) = pods::fill(running, pods).await?;

@@ -24,7 +24,7 @@ pub(crate) use serving::Serving;
 
 use crate::Error;
 use crate::sample::Sample;
-use crate::target::{Running, Target};
+use crate::target::Running;
 use crate::workload::Settings;
 
 /// What is asked.
@@ -39,13 +39,8 @@ pub(crate) enum Ask {
 }
 
 impl Ask {
-    /// Whether it starts an apiserver of its own.
-    pub(crate) fn needs_own(self) -> bool {
-        matches!(self, Ask::Footprint)
-    }
-
-    /// One repetition on an apiserver that others use too.
-    pub(crate) async fn on_shared(self, target: &Running, settings: &Settings) -> Result<Sample, Error> {
+    /// One repetition on an apiserver that runs.
+    pub(crate) async fn measure(self, target: &Running, settings: &Settings) -> Result<Sample, Error> {
         let window = settings.window();
         match self {
             Ask::CreatePod { clients } => pods::create(target, clients, window).await,
@@ -53,15 +48,7 @@ impl Ask {
             Ask::RenewLease { clients } => lease::measure(target, clients, window).await,
             Ask::List(way) => list::measure(target, way, settings.keys, window).await,
             Ask::Watch { watchers } => watch::measure(target, watchers, settings.length).await,
-            Ask::Footprint => Err(Error::Unable("it starts an apiserver of its own".to_owned())),
-        }
-    }
-
-    /// One repetition on an apiserver started for it.
-    pub(crate) async fn on_own(self, target: &Target, settings: &Settings) -> Result<Sample, Error> {
-        match self {
-            Ask::Footprint => footprint::measure(target, settings).await,
-            _ => Err(Error::Unable("it runs on a shared apiserver".to_owned())),
+            Ask::Footprint => footprint::measure(target, settings.keys).await,
         }
     }
 }

@@ -50,7 +50,7 @@ impl Serving {
         let mut command = program.command();
         command.args(flags);
         let begun = Instant::now();
-        process.spawn(command, |_| {}, || {})?;
+        process.spawn(command, None)?;
         process.ready().await?;
         let mut connection = door.connect().await?;
         while let Err(refusal) = connection.ask(Method::GET, "/readyz", String::new()).await {

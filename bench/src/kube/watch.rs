@@ -17,9 +17,9 @@ use tonic::Status;
 use super::connection::{Connection, JSON, next};
 use super::objects::{fresh_namespace, text};
 use crate::Error;
-use crate::closed_loop::millis;
+use crate::closed_loop::{all, fan_out_sample};
 use crate::latency::Latencies;
-use crate::sample::{Figure, Sample};
+use crate::sample::Sample;
 use crate::target::Running;
 
 /// The object that changes, a ConfigMap.
@@ -129,12 +129,7 @@ async fn open(target: &Running, watchers: usize, objects: &str, made: &Bytes) ->
     let objects: Arc<str> = objects.into();
     let connections = target.apiserver()?.connections(watchers).await?;
     let opening = |connection| Watcher::open(connection, Arc::clone(&objects), made.clone());
-    let mut opening: JoinSet<_> = connections.into_iter().map(opening).collect();
-    let mut opened = Vec::new();
-    while let Some(watcher) = opening.join_next().await {
-        opened.push(watcher.expect("a watcher does not panic").map_err(Error::request("watch"))?);
-    }
-    Ok(opened)
+    all(connections.into_iter().map(opening)).await.map_err(Error::request("watch"))
 }
 
 /// Sends so many updates, each as soon as the last is answered.
@@ -175,14 +170,7 @@ pub(super) async fn measure(target: &Running, watchers: usize, length: Duration)
     let (seconds, events) = (begun.elapsed().as_secs_f64(), sample.operations);
     let cpu = target.cpu_seconds()?.zip(cpu).map(|(after, before)| after - before);
     sample.missing = (updates * watchers as u64).saturating_sub(events);
-    Ok(sample
-        .with(Figure::Rate, events as f64 / seconds)
-        .with_some(Figure::P50, millis(&delivered, 0.5))
-        .with_some(Figure::P99, millis(&delivered, 0.99))
-        .with_some(Figure::Cpu, cpu.map(|cpu| cpu * 1e6 / events.max(1) as f64))
-        .with_some(Figure::PutP50, millis(&written, 0.5))
-        .with_some(Figure::PutP99, millis(&written, 0.99))
-        .judged())
+    Ok(fan_out_sample(sample, seconds, cpu, &delivered, &written))
 }
 
 #[cfg(test)]

@@ -221,7 +221,7 @@ mod tests {
     }
 
     pub(super) fn measured(ours: Vec<Outcome>, theirs: Vec<Outcome>) -> Measured {
-        Measured::new(workload::find("put-64").unwrap(), vec![ours, theirs])
+        Measured::new(workload::ALL.iter().find(|workload| workload.name == "put-64").unwrap(), vec![ours, theirs])
     }
 
     #[test]

@@ -92,7 +92,7 @@ mod tests {
         let sample = |rate| Outcome::Measured(Sample { operations: 1, ..Sample::default() }.with(Figure::Rate, rate));
         let none = Outcome::NotMeasured("gone".to_owned());
         let outcomes = vec![vec![sample(12_345.6)], vec![sample(8_230.4), none]];
-        Measured::new(workload::find("put-64").unwrap(), outcomes)
+        Measured::new(workload::ALL.iter().find(|it| it.name == "put-64").unwrap(), outcomes)
     }
 
     #[test]

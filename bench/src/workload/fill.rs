@@ -28,10 +28,20 @@ pub(super) fn bounds(set: &str) -> (Bytes, Bytes) {
     (Bytes::from(format!("bench/{set}/")), Bytes::from(format!("bench/{set}0")))
 }
 
+/// The key of a set that is created as number `at`. The order is random, and no two numbers have the same key.
+pub(super) fn scattered_key(set: &str, at: u64) -> String {
+    format!("bench/{set}/{:016x}", Random::new(at).next())
+}
+
+/// All keys of a set.
+pub(super) fn whole(set: &str) -> pb::RangeRequest {
+    let (key, range_end) = bounds(set);
+    pb::RangeRequest { key, range_end, ..Default::default() }
+}
+
 /// How many keys there are in a set.
 pub(super) async fn count(kv: &mut KvClient<Channel>, set: &str) -> Result<u64, Error> {
-    let (key, range_end) = bounds(set);
-    let request = pb::RangeRequest { key, range_end, count_only: true, ..Default::default() };
+    let request = pb::RangeRequest { count_only: true, ..whole(set) };
     let answer = kv.range(request).await.map_err(Error::request("count keys"))?.into_inner();
     Ok(u64::try_from(answer.count).unwrap_or_default())
 }

@@ -18,21 +18,20 @@ use tokio::time::{Instant, sleep};
 use tonic::Status;
 use tonic::transport::Channel;
 
-use super::Settings;
 use super::fill::key;
 use super::restart::kill_to_serving;
 use crate::Error;
 use crate::closed_loop::{Client, Done, ONE, Seen, drive_all};
 use crate::connect::{channel, kv, kvs};
 use crate::sample::{Figure, Sample};
-use crate::target::{Running, Target};
+use crate::target::Running;
 use crate::values::{Random, value};
 
 /// The set that is filled.
 pub(super) const SET: &str = "footprint";
 /// Bytes of a value.
-pub(super) const VALUE_BYTES: usize = 1024;
-pub(super) const CLIENTS: usize = 64;
+const VALUE_BYTES: usize = 1024;
+const CLIENTS: usize = 64;
 /// One key of so many is overwritten.
 const OVERWRITTEN: u64 = 4;
 /// When files have not changed in size for so long, what goes on in the background is over.
@@ -40,24 +39,24 @@ const STILL: Duration = Duration::from_secs(2);
 const STILL_WITHIN: Duration = Duration::from_secs(30);
 const LEADER_WITHIN: Duration = Duration::from_secs(10);
 
-struct Filler {
+struct Filler<K> {
     kv: KvClient<Channel>,
     random: Random,
     next: Arc<AtomicU64>,
-    step: u64,
-    keys: u64,
+    puts: u64,
+    key: K,
 }
 
-impl Client for Filler {
+impl<K: Fn(u64) -> String + Send + 'static> Client for Filler<K> {
     async fn step(&mut self) -> Result<Done, Status> {
-        let at = self.next.fetch_add(self.step, Ordering::Relaxed).min(self.keys - 1);
+        let key = (self.key)(self.next.fetch_add(1, Ordering::Relaxed)).into();
         let value = value(&mut self.random, VALUE_BYTES);
-        self.kv.put(pb::PutRequest { key: key(SET, at).into(), value, ..Default::default() }).await?;
+        self.kv.put(pb::PutRequest { key, value, ..Default::default() }).await?;
         Ok(ONE)
     }
 
     fn is_done(&self) -> bool {
-        self.next.load(Ordering::Relaxed) >= self.keys
+        self.next.load(Ordering::Relaxed) >= self.puts
     }
 }
 
@@ -68,21 +67,23 @@ pub(super) async fn fill(running: &Running, keys: u64) -> Result<Seen, Error> {
 
 /// Puts one of `step` keys.
 async fn put_each(running: &Running, keys: u64, step: u64) -> Result<Seen, Error> {
+    put_all(running, keys.div_ceil(step), move |number| key(SET, (number * step).min(keys - 1))).await
+}
+
+/// Sends `puts` from all clients together. `key` gives the key of a put by its number.
+pub(super) async fn put_all(
+    running: &Running,
+    puts: u64,
+    key: impl Fn(u64) -> String + Copy + Send + 'static,
+) -> Result<Seen, Error> {
     let next = Arc::new(AtomicU64::new(0));
     let fillers = (1..).zip(kvs(&running.endpoints, CLIENTS).await?);
     let fillers =
-        fillers.map(|(seed, kv)| Filler { kv, random: Random::new(seed), next: Arc::clone(&next), step, keys });
+        fillers.map(|(seed, kv)| Filler { kv, random: Random::new(seed), next: Arc::clone(&next), puts, key });
     drive_all(running, fillers.collect()).await
 }
 
-pub(super) async fn measure(target: &Target, settings: &Settings) -> Result<Sample, Error> {
-    let running = target.start(settings.members, Vec::new()).await?;
-    let sample = on(&running, settings.keys).await;
-    running.end().await?;
-    sample
-}
-
-async fn on(running: &Running, keys: u64) -> Result<Sample, Error> {
+pub(super) async fn measure(running: &Running, keys: u64) -> Result<Sample, Error> {
     let (resident, written) = (running.resident_bytes()?, running.written_bytes()?);
     let filled = fill(running, keys).await?;
     let grown = running.resident_bytes()?.saturating_sub(resident);

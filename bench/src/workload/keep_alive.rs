@@ -3,13 +3,12 @@
 use fairlead_proto::etcd::etcdserverpb as pb;
 use fairlead_proto::etcd::etcdserverpb::lease_client::LeaseClient;
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
 use crate::Error;
-use crate::closed_loop::{Client, Done, ONE, Window, drive};
+use crate::closed_loop::{Client, Done, ONE, Window, all, drive};
 use crate::connect::channels;
 use crate::sample::Sample;
 use crate::target::Running;
@@ -69,16 +68,4 @@ pub(super) async fn measure(target: &Running, window: Window) -> Result<Sample, 
     };
     all(leases.into_iter().zip(clients).map(revoke)).await.map_err(Error::request("revoke a lease"))?;
     Ok(seen?.sample())
-}
-
-/// Does all of it at the same time.
-async fn all<T: Send + 'static>(
-    work: impl Iterator<Item = impl Future<Output = Result<T, Status>> + Send + 'static>,
-) -> Result<Vec<T>, Status> {
-    let mut tasks: JoinSet<_> = work.collect();
-    let mut done = Vec::new();
-    while let Some(one) = tasks.join_next().await {
-        done.push(one.expect("a client does not panic")?);
-    }
-    Ok(done)
 }

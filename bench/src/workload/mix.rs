@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use super::fill::ensure;
+use super::fill::{ensure, whole};
 use super::txn::{Owned, guarded, update};
 use super::watch::open;
 use crate::Error;
@@ -63,8 +63,7 @@ impl Kube {
     }
 
     async fn list(&mut self) -> Result<(), Status> {
-        let (key, range_end) = super::fill::bounds(SET);
-        let request = pb::RangeRequest { key, range_end, limit: PAGE, ..Default::default() };
+        let request = pb::RangeRequest { limit: PAGE, ..whole(SET) };
         match self.kv.range(request).await?.into_inner().kvs.len() as i64 {
             PAGE => Ok(()),
             short => Err(Status::data_loss(format!("a page of {short} keys"))),

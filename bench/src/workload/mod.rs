@@ -265,14 +265,6 @@ pub const ALL: &[Workload] = &[
     api("api-footprint", "create", Ask::Footprint, "start, memory idle, and memory with all pods"),
 ];
 
-/// The workload of that name.
-///
-/// # Errors
-/// When there is none.
-pub fn find(name: &str) -> Result<&'static Workload, Error> {
-    ALL.iter().find(|workload| workload.name == name).ok_or_else(|| Error::Workload { name: name.to_owned() })
-}
-
 /// The workloads for all these targets whose names are these or begin with them, in the order of [`ALL`]; all for none.
 ///
 /// # Errors
@@ -307,13 +299,13 @@ impl Workload {
     /// Whether it starts members of its own.
     pub(crate) fn needs_own(&self) -> bool {
         match self.how {
-            How::Kube(ask) => ask.needs_own(),
+            How::Kube(ask) => matches!(ask, Ask::Footprint),
             how => matches!(how, How::SlowDisk | How::Footprint | How::Written(_) | How::RestartOne),
         }
     }
 
-    /// One repetition on members that others use too.
-    pub(crate) async fn on_shared(&self, target: &Running, settings: &Settings) -> Result<Sample, Error> {
+    /// One repetition on members that run.
+    pub(crate) async fn measure(&self, target: &Running, settings: &Settings) -> Result<Sample, Error> {
         let window = settings.window();
         match self.how {
             How::Put { clients } => put::measure(target, &target.endpoints, clients, window).await,
@@ -328,10 +320,12 @@ impl Workload {
             How::KeepAlive => keep_alive::measure(target, window).await,
             How::Mix => mix::measure(target, window).await,
             How::ReadUnderWrites => read_under_writes::measure(target, window).await,
-            How::Kube(ask) => ask.on_shared(target, settings).await,
-            How::SlowDisk | How::Footprint | How::Written(_) | How::RestartOne | How::Step(_) => {
-                Err(Error::Unable("it starts members of its own".to_owned()))
-            }
+            How::Kube(ask) => ask.measure(target, settings).await,
+            How::SlowDisk => slow_disk::measure(target, window).await,
+            How::Footprint => footprint::measure(target, settings.keys).await,
+            How::Written(puts) => written::measure(target, settings.keys, puts).await,
+            How::RestartOne => restart::measure(target, settings).await,
+            How::Step(_) => Err(Error::Unable("it starts members of its own".to_owned())),
         }
     }
 
@@ -342,14 +336,14 @@ impl Workload {
                 "the workload starts its own members, but this target is already running".to_owned(),
             ));
         }
-        match self.how {
-            How::SlowDisk => slow_disk::measure(target, settings).await,
-            How::Footprint => footprint::measure(target, settings).await,
-            How::Written(puts) => written::measure(target, settings, puts).await,
-            How::RestartOne => restart::measure(target, settings).await,
-            How::Kube(ask) => ask.on_own(target, settings).await,
-            _ => Err(Error::Unable("it runs on shared members".to_owned())),
-        }
+        let running = match self.how {
+            How::SlowDisk => target.start(settings.members, slow_disk::wrapper()?).await?,
+            How::RestartOne => target.start(1, Vec::new()).await?,
+            _ => target.start(settings.members, Vec::new()).await?,
+        };
+        let sample = self.measure(&running, settings).await;
+        running.end().await?;
+        sample
     }
 }
 
@@ -358,11 +352,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_workload_is_found_by_its_name() {
-        for workload in ALL {
-            assert_eq!(find(workload.name).unwrap().about, workload.about);
-        }
-        find("nothing").unwrap_err();
+    fn every_workload_has_a_name_of_its_own() {
+        let names: std::collections::BTreeSet<_> = ALL.iter().map(|workload| workload.name).collect();
+        assert_eq!(names.len(), ALL.len());
     }
 
     #[test]

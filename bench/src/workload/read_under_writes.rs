@@ -5,7 +5,7 @@ use tonic::Status;
 use super::get::Getter;
 use super::put::Putter;
 use crate::Error;
-use crate::closed_loop::{Client, Done, Window, drive, millis};
+use crate::closed_loop::{Client, Done, Window, drive};
 use crate::sample::{Figure, Sample};
 use crate::target::Running;
 
@@ -36,8 +36,5 @@ pub(super) async fn measure(target: &Running, window: Window) -> Result<Sample, 
     // CPU is that of reads and writes together: of neither alone.
     sample.figures.remove(&Figure::Cpu);
     let puts = seen.latencies(WRITES);
-    Ok(sample
-        .with(Figure::PutRate, seen.rate(WRITES))
-        .with_some(Figure::PutP50, millis(puts, 0.5))
-        .with_some(Figure::PutP99, millis(puts, 0.99)))
+    Ok(sample.with(Figure::PutRate, seen.rate(WRITES)).with_put_latencies(puts))
 }

@@ -13,7 +13,7 @@ use super::footprint::{SET, fill};
 use crate::Error;
 use crate::connect::{channel, kv};
 use crate::sample::{Figure, Sample};
-use crate::target::{Running, Target};
+use crate::target::Running;
 
 /// Kills of a cluster that has been filled once.
 const KILLS: usize = 3;
@@ -33,15 +33,8 @@ pub(super) async fn kill_to_serving(member: &Member) -> Result<Duration, Error> 
     Ok(begun.elapsed())
 }
 
-/// A cluster of one member, which has nobody to wait for or to be caught up by.
-pub(super) async fn measure(target: &Target, settings: &Settings) -> Result<Sample, Error> {
-    let running = target.start(1, Vec::new()).await?;
-    let sample = on(&running, settings).await;
-    running.end().await?;
-    sample
-}
-
-async fn on(running: &Running, settings: &Settings) -> Result<Sample, Error> {
+/// On a cluster of one member, which has nobody to wait for or to be caught up by.
+pub(super) async fn measure(running: &Running, settings: &Settings) -> Result<Sample, Error> {
     let sample = fill(running, settings.keys).await?.sample();
     let mut took = Vec::new();
     for _ in 0..KILLS {

@@ -24,10 +24,10 @@ use tonic::{Status, Streaming};
 
 use super::fill::VALUE_BYTES;
 use crate::Error;
-use crate::closed_loop::millis;
+use crate::closed_loop::fan_out_sample;
 use crate::connect::{channels, kvs};
 use crate::latency::Latencies;
-use crate::sample::{Figure, Sample};
+use crate::sample::Sample;
 use crate::target::Running;
 use crate::values::{Random, value};
 
@@ -242,14 +242,7 @@ pub(super) async fn measure(target: &Running, fan_out: FanOut, length: Duration)
     if let Some(status) = ended {
         sample.refuse(|| format!("a watch has ended: {:?}: {}", status.code(), status.message()));
     }
-    Ok(sample
-        .with(Figure::Rate, events as f64 / seconds)
-        .with_some(Figure::P50, millis(&delivered, 0.5))
-        .with_some(Figure::P99, millis(&delivered, 0.99))
-        .with_some(Figure::Cpu, cpu.map(|cpu| cpu * 1e6 / events.max(1) as f64))
-        .with_some(Figure::PutP50, millis(&written.puts, 0.5))
-        .with_some(Figure::PutP99, millis(&written.puts, 0.99))
-        .judged())
+    Ok(fan_out_sample(sample, seconds, cpu, &delivered, &written.puts))
 }
 
 #[cfg(test)]

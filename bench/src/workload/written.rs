@@ -3,24 +3,17 @@
 //! Keys are put in scattered order, which costs a sorted store more than the ascending order of `footprint`. Each phase ends with
 //! a physical compaction that removes next to nothing: it makes a store write out what it holds in memory.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-
 use fairlead_proto::etcd::etcdserverpb as pb;
-use fairlead_proto::etcd::etcdserverpb::kv_client::KvClient;
-use tonic::Status;
-use tonic::transport::Channel;
 
-use super::Settings;
-use super::footprint::{CLIENTS, VALUE_BYTES, settle};
+use super::fill::scattered_key;
+use super::footprint::{put_all, settle};
 use crate::Error;
-use crate::closed_loop::{Client, Done, ONE, Seen, drive_all};
-use crate::connect::{channel, kv, kvs};
+use crate::closed_loop::Seen;
+use crate::connect::{channel, kv};
 use crate::sample::{Figure, Sample};
-use crate::target::{Running, Target};
-use crate::values::{Random, value};
+use crate::target::Running;
 
-/// Which puts are measured. There are [`Settings::keys`] of them.
+/// Which puts are measured. There are [`Settings::keys`](super::Settings::keys) of them.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Puts {
     /// Each makes a key.
@@ -29,36 +22,7 @@ pub(super) enum Puts {
     Updates(u64),
 }
 
-struct Putter {
-    kv: KvClient<Channel>,
-    random: Random,
-    next: Arc<AtomicU64>,
-    keys: u64,
-    puts: u64,
-}
-
-impl Client for Putter {
-    async fn step(&mut self) -> Result<Done, Status> {
-        let at = self.next.fetch_add(1, Ordering::Relaxed) % self.keys;
-        let key = format!("bench/written/{:016x}", Random::new(at).next());
-        let value = value(&mut self.random, VALUE_BYTES);
-        self.kv.put(pb::PutRequest { key: key.into(), value, ..Default::default() }).await?;
-        Ok(ONE)
-    }
-
-    fn is_done(&self) -> bool {
-        self.next.load(Ordering::Relaxed) >= self.puts
-    }
-}
-
-pub(super) async fn measure(target: &Target, settings: &Settings, puts: Puts) -> Result<Sample, Error> {
-    let running = target.start(settings.members, Vec::new()).await?;
-    let sample = on(&running, settings.keys, puts).await;
-    running.end().await?;
-    sample
-}
-
-async fn on(running: &Running, count: u64, puts: Puts) -> Result<Sample, Error> {
+pub(super) async fn measure(running: &Running, count: u64, puts: Puts) -> Result<Sample, Error> {
     let keys = match puts {
         Puts::Creates => count,
         Puts::Updates(each) => {
@@ -75,10 +39,7 @@ async fn on(running: &Running, count: u64, puts: Puts) -> Result<Sample, Error> 
 
 /// Sends `puts` to `keys` keys in turn, compacts at `revision`, and waits until the members' files are still.
 async fn phase(running: &Running, keys: u64, puts: u64, revision: i64) -> Result<Seen, Error> {
-    let next = Arc::new(AtomicU64::new(0));
-    let putter = |(seed, kv)| Putter { kv, random: Random::new(seed), next: Arc::clone(&next), keys, puts };
-    let putters = (1..).zip(kvs(&running.endpoints, CLIENTS).await?).map(putter).collect();
-    let seen = drive_all(running, putters).await?;
+    let seen = put_all(running, puts, move |number| scattered_key("written", number % keys)).await?;
     let compact = pb::CompactionRequest { revision, physical: true };
     kv(channel(&running.endpoints[0]).await?).compact(compact).await.map_err(Error::request("compact"))?;
     settle(running).await?;

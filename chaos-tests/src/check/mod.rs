@@ -46,7 +46,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use evidence::Evidence;
-pub(crate) use evidence::{Op, Run, operations, runs};
+pub(crate) use evidence::{Op, Run, floors, operations, runs};
 pub(crate) use external::{FaultFreeClock, NEVER_SUCCEEDED, promise as external_promise, rejected_unknowns, table};
 pub(crate) use lease::kept::EXPIRED_EARLY;
 pub(crate) use liveness::ELECTIONS_MAX;

@@ -75,8 +75,7 @@ impl Context {
             bound_ms: Some(BOUND.as_secs() * 1_000),
         };
         let history = settings.schedule.out.join(format!("{SCENARIO}-{id:x}.jsonl"));
-        std::fs::create_dir_all(&settings.schedule.out)
-            .map_err(|source| Error::File { path: settings.schedule.out.clone(), source })?;
+        std::fs::create_dir_all(&settings.schedule.out).map_err(Error::file(&settings.schedule.out))?;
         let recorder = Arc::new(Recorder::create(&history, &header(settings, &endpoints, &external))?);
         let rate = Rate::per_second(settings.schedule.load_rate());
         let scope = Arc::new(Scope::new(external.prefix, id, external.start_revision, external.progress, rate));
@@ -207,7 +206,7 @@ pub async fn run(settings: &Settings, interrupt: &CancellationToken) -> Result<(
     recorded?;
     let path = context.history.clone();
     let checked = fairlead_task::spawn_blocking(move || check(&context, left)).await;
-    checked.map_err(|error| Error::File { path, source: error.into() })?
+    checked.map_err(Error::file(&path))?
 }
 
 /// Records the whole history.

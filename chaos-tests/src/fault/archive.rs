@@ -12,7 +12,7 @@ use futures::future::try_join_all;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep};
 
-use super::{Error, Fault, Ground, figures};
+use super::{Error, Fault, Ground, figures, witnessed};
 use crate::history::{Figures, Put, Request, Txn};
 
 pub(crate) const ARCHIVE: &str = "F-99";
@@ -133,10 +133,8 @@ impl Fault for Outage {
 
     async fn witness(&mut self, ground: &Ground) -> Result<Figures, Error> {
         let new = |(pid, count): (u32, u64)| count.saturating_sub(self.failures_before.get(&pid).copied().unwrap_or(0));
-        match by_process(ground, FAILURES).await.into_iter().map(new).sum() {
-            0 => Err(Error::NoEffect("no member counts a failure of the archive".to_owned())),
-            failures => Ok(figures([("failures", failures)])),
-        }
+        let failures = by_process(ground, FAILURES).await.into_iter().map(new).sum();
+        witnessed([("failures", failures)], "no member counts a failure of the archive")
     }
 
     async fn heal(&mut self, ground: &Ground) -> Result<Figures, Error> {

@@ -10,11 +10,12 @@ use std::{fs, io};
 
 use fairlead_files::{DEFAULT_MODE, Durability};
 
-use super::{Error, Fault, Ground, figures};
+use super::{Error, Fault, Ground, witnessed};
 use crate::history::Figures;
 
 /// Where Debian, Fedora and Arch put it.
-const LIBRARIES: [&str; 3] = [
+const LIBRARIES: [&str; 4] = [
+    "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1",
     "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1",
     "/usr/lib64/faketime/libfaketimeMT.so.1",
     "/usr/lib/faketime/libfaketimeMT.so.1",
@@ -28,18 +29,15 @@ pub(crate) fn library() -> Option<&'static Path> {
     LIBRARIES.iter().map(Path::new).find(|library| library.is_file())
 }
 
-/// Environment of members whose clocks can jump; `{name}` is filled in by the harness for each.
-pub(crate) fn environment(dir: &Path) -> Vec<(String, String)> {
-    let Some(library) = library() else { return Vec::new() };
-    let file = dir.join("{name}.clock").display().to_string();
-    [
-        ("LD_PRELOAD", library.display().to_string()),
-        ("FAKETIME_TIMESTAMP_FILE", file),
+/// The environment of a process whose clock is set in `file`. `None` without the library.
+pub fn environment(file: &Path) -> Option<Vec<(String, String)>> {
+    let variables = [
+        ("LD_PRELOAD", library()?.display().to_string()),
+        ("FAKETIME_TIMESTAMP_FILE", file.display().to_string()),
         ("FAKETIME_NO_CACHE", "1".to_owned()),
         ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
-    ]
-    .map(|(name, value)| (name.to_owned(), value))
-    .to_vec()
+    ];
+    Some(variables.map(|(name, value)| (name.to_owned(), value)).into())
 }
 
 /// How far the clock that a member reads is from ours, seconds.
@@ -115,10 +113,7 @@ impl Fault for ClockJump {
                 return Err(Error::NoEffect(format!("a clock was moved by {moved} s, not by {}", self.seconds)));
             }
         }
-        match self.files.len() as u64 {
-            0 => Err(Error::NoEffect("no clock was changed".to_owned())),
-            changed => Ok(figures([("changed", changed)])),
-        }
+        witnessed([("changed", self.files.len() as u64)], "no clock was changed")
     }
 
     async fn heal(&mut self, _: &Ground) -> Result<Figures, Error> {

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{Error, Fault, Ground, figures};
+use super::{Error, Fault, Ground, witnessed};
 use crate::history::{Compact, Figures, Range, Request};
 
 /// Revisions left behind the present.
@@ -17,7 +17,7 @@ const BEHIND: i64 = 30;
 pub(super) struct Compaction {
     every: Duration,
     done: Arc<AtomicU64>,
-    running: Option<(CancellationToken, JoinHandle<()>)>,
+    running: Option<(DropGuard, JoinHandle<()>)>,
 }
 
 impl Compaction {
@@ -44,31 +44,20 @@ impl Fault for Compaction {
                 sleep(every).await;
             }
         });
-        self.running = Some((stop, task));
+        self.running = Some((stop.drop_guard(), task));
         Ok(Figures::new())
     }
 
     async fn witness(&mut self, _: &Ground) -> Result<Figures, Error> {
-        match self.done.load(Ordering::Relaxed) {
-            0 => Err(Error::NoEffect("no compaction succeeded".to_owned())),
-            done => Ok(figures([("compactions", done)])),
-        }
+        witnessed([("compactions", self.done.load(Ordering::Relaxed))], "no compaction succeeded")
     }
 
     async fn heal(&mut self, _: &Ground) -> Result<Figures, Error> {
         if let Some((stop, task)) = self.running.take() {
-            stop.cancel();
+            drop(stop);
             let ended = task.await;
             ended.map_err(|error| Error::Io { what: "the compactor".to_owned(), source: error.into() })?;
         }
         Ok(Figures::new())
-    }
-}
-
-impl Drop for Compaction {
-    fn drop(&mut self) {
-        if let Some((stop, _)) = &self.running {
-            stop.cancel();
-        }
     }
 }

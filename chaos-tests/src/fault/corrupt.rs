@@ -8,7 +8,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{Damage, Error, Fault, Ground, figures};
+use super::{Damage, Error, Fault, Ground, figures, witnessed};
 use crate::cluster::process::{Cluster, Error as ClusterError, State};
 use crate::history::Figures;
 
@@ -114,10 +114,7 @@ impl Fault for Corrupt {
 
     async fn witness(&mut self, _: &Ground) -> Result<Figures, Error> {
         let refused = self.done.iter().filter(|damaged| damaged.refused).count() as u64;
-        match self.done.len() as u64 {
-            0 => Err(Error::NoEffect("no file was changed".to_owned())),
-            changed => Ok(figures([("changed", changed), ("refused", refused)])),
-        }
+        witnessed([("changed", self.done.len() as u64), ("refused", refused)], "no file was changed")
     }
 
     async fn heal(&mut self, ground: &Ground) -> Result<Figures, Error> {

@@ -23,11 +23,7 @@ pub(super) fn disks<'g>(ground: &'g Ground, fault: &'static str) -> Result<&'g D
 
 /// Takes back whatever alarm there is.
 pub(super) async fn disarm(ground: &Ground) -> Result<u64, Error> {
-    let refused = |error: fairlead_etcd_client::Error| Error::Member {
-        member: "the cluster".to_owned(),
-        what: "take its alarms back",
-        why: error.to_string(),
-    };
+    let refused = |error| Error::of_cluster("take its alarms back", error);
     let names = ground.names();
     let admin = ground.admin(&names[0]);
     let ask = pb::AlarmRequest { action: AlarmAction::Get.into(), ..Default::default() };

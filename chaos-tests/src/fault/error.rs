@@ -49,3 +49,15 @@ pub enum Error {
         seconds: u64,
     },
 }
+
+impl Error {
+    /// The cluster did not do `what`.
+    pub(super) fn of_cluster(what: &'static str, why: impl ToString) -> Error {
+        Error::Member { member: "the cluster".to_owned(), what, why: why.to_string() }
+    }
+
+    /// No client of the members could be made.
+    pub(super) fn unusable(why: impl ToString) -> Error {
+        Error::of_cluster("have usable addresses", why)
+    }
+}

@@ -4,7 +4,7 @@
 //! means nothing (ATC'20). It may end or refuse; it is restarted in any case.
 
 use super::tracer::Tracer;
-use super::{Error, Fault, Ground, figures};
+use super::{Error, Fault, Ground, witnessed};
 use crate::cluster::process::State;
 use crate::history::Figures;
 
@@ -31,10 +31,7 @@ impl Fault for FailFsync {
         for name in &self.on {
             ended += u64::from(ground.cluster.member(name)?.state() == State::Stopped);
         }
-        match failed {
-            0 => Err(Error::NoEffect("no sync was tried meanwhile".to_owned())),
-            failed => Ok(figures([("failed", failed), ("ended", ended)])),
-        }
+        witnessed([("failed", failed), ("ended", ended)], "no sync was tried meanwhile")
     }
 
     async fn heal(&mut self, ground: &Ground) -> Result<Figures, Error> {

@@ -155,8 +155,7 @@ impl Ground {
 
     /// A way to ask a member past its proxy.
     pub(crate) fn admin(&self, name: &str) -> &Client {
-        let at = self.number(name).max(1) as usize - 1;
-        &self.admins[at]
+        &self.admins[self.index(name)]
     }
 
     /// A member's place in [`Ground::names`], from 0.
@@ -172,6 +171,12 @@ impl Ground {
     /// The members' addresses that bypass the proxies.
     pub(crate) fn seats(&self) -> Vec<Seat> {
         self.seats.clone()
+    }
+
+    /// The members as the run's clients reach them, through the proxies.
+    pub(crate) fn proxied_seats(&self) -> Vec<Seat> {
+        let proxied = self.seats().into_iter().zip(self.cluster.members());
+        proxied.map(|(seat, member)| Seat { url: member.client_proxy_url(), ..seat }).collect()
     }
 
     /// Each member's election timeout in milliseconds, in the cluster's order.
@@ -214,12 +219,7 @@ impl Ground {
 
     /// A client that records what it does, past the proxies: what faults write has to be known to the checkers.
     pub(crate) fn session(&self, first: usize) -> Result<Session, Error> {
-        let opened = Session::open(&self.recorder, &self.seats(), first, false, ASK_WITHIN);
-        opened.map_err(|error| Error::Member {
-            member: "the cluster".to_owned(),
-            what: "have usable addresses",
-            why: error.to_string(),
-        })
+        Session::open(&self.recorder, &self.seats(), first, false, ASK_WITHIN).map_err(Error::unusable)
     }
 
     /// Whether a member that is down was told to be.

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::partition::{Cut, between};
+use super::links::{Cut, between};
 use super::{Error, Fault, Ground, WITNESS_WITHIN, figures};
 use crate::cluster::proxy::LinkState;
 use crate::history::{Figures, MemberStep, Put, Request};

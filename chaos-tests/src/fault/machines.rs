@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use tokio::time::sleep;
 
 use super::Ground;
-use super::partition::between;
+use super::links::between;
 use crate::cluster::process::{Member, State};
 use crate::cluster::proxy::LinkState;
 use crate::operate::Machines;

@@ -1,4 +1,4 @@
-//! Faults: what is done to a cluster under load, a file for each.
+//! Faults: what is done to a cluster under load. Those of links share a file, and each other has its own.
 //!
 //! A fault is applied, is in force for its time, shows that it had an effect, and is undone. What it needs undone stands in
 //! the run's ledger before it is done ([`ledger`]). Each step has a deadline. A fault without a witnessed effect has proved
@@ -8,11 +8,9 @@
 mod activity;
 pub(crate) mod archive;
 mod backup;
-mod bandwidth;
 mod clock;
 mod compaction;
 mod corrupt;
-mod delay;
 mod disk_full;
 pub mod doctor;
 mod error;
@@ -20,7 +18,6 @@ mod fail_fsync;
 pub(crate) mod firewall;
 mod flags;
 mod ground;
-mod half_open;
 mod hosts;
 pub(crate) mod incident;
 mod json;
@@ -29,15 +26,12 @@ mod lag;
 mod late_link;
 pub(crate) mod leadership;
 pub mod ledger;
+mod links;
 mod machines;
 mod no_space;
-mod one_way;
-mod partition;
 mod pause;
 mod power_cut;
 mod proc;
-mod reset;
-mod ring;
 mod round_trip;
 mod sickness;
 mod slow_fsync;
@@ -50,7 +44,7 @@ mod upgrade;
 
 use std::time::Duration;
 
-pub(crate) use clock::environment as clock_environment;
+pub use clock::environment as clock_environment;
 pub use error::Error;
 pub use firewall::{Firewall, FirewallAction};
 pub(crate) use flags::ELECTION_MS_DEFAULT;
@@ -94,4 +88,9 @@ pub(crate) trait Fault: Send {
 /// Figures from pairs.
 pub(crate) fn figures<const N: usize>(pairs: [(&str, u64); N]) -> Figures {
     pairs.into_iter().map(|(name, value)| (name.to_owned(), i64::try_from(value).unwrap_or(i64::MAX))).collect()
+}
+
+/// The figures of an effect, of which the first counts it. With a count of 0 there was none, and `otherwise` says so.
+fn witnessed<const N: usize>(pairs: [(&str, u64); N], otherwise: &str) -> Result<Figures, Error> {
+    if pairs[0].1 == 0 { Err(Error::NoEffect(otherwise.to_owned())) } else { Ok(figures(pairs)) }
 }

@@ -1,7 +1,7 @@
 //! F-03: SIGSTOP for its time: the process holds its connections and its leases, and says nothing.
 
 use super::ledger::{Process, Undo};
-use super::{Error, Fault, Ground, figures};
+use super::{Error, Fault, Ground, figures, witnessed};
 use crate::cluster::process::State;
 use crate::history::Figures;
 
@@ -26,10 +26,7 @@ impl Fault for Pause {
 
     async fn witness(&mut self, _: &Ground) -> Result<Figures, Error> {
         let stopped = self.stopped.iter().filter(|(_, process, _)| process.is_stopped()).count() as u64;
-        match stopped {
-            0 => Err(Error::NoEffect("no member is stopped".to_owned())),
-            stopped => Ok(figures([("stopped", stopped)])),
-        }
+        witnessed([("stopped", stopped)], "no member is stopped")
     }
 
     async fn heal(&mut self, ground: &Ground) -> Result<Figures, Error> {

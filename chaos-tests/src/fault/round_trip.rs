@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use super::partition::Cut;
-use super::{Error, Fault, Ground, MEASURED_MS, figures};
+use super::links::Cut;
+use super::{Error, Fault, Ground, MEASURED_MS, figures, witnessed};
 use crate::cluster::proxy::{Delays, LinkState};
 use crate::history::Figures;
 use crate::traffic::etcd::probe::Probes;
@@ -34,19 +34,12 @@ impl Fault for RoundTrip {
         self.before = ground.cluster.links().delays();
         self.cut.impose(ground, links, LinkState::Delay(Duration::from_millis(self.ms) / 2));
         let probes = Probes::start(&ground.recorder, &ground.seats(), self.number, self.idle.then_some(&ground.lull));
-        self.probes = Some(probes.map_err(|error| Error::Member {
-            member: "the cluster".to_owned(),
-            what: "have usable addresses",
-            why: error.to_string(),
-        })?);
+        self.probes = Some(probes.map_err(Error::unusable)?);
         Ok(figures([("election_ms", ground.election_ms().into_iter().min().unwrap_or(0))]))
     }
 
     async fn witness(&mut self, ground: &Ground) -> Result<Figures, Error> {
-        let mut seen = match self.cut.since(ground).late {
-            0 => return Err(Error::NoEffect("nothing was delayed".to_owned())),
-            late => figures([("late", late)]),
-        };
+        let mut seen = witnessed([("late", self.cut.since(ground).late)], "nothing was delayed")?;
         let one_way = ground.cluster.links().delays().mean_since(self.before);
         seen.extend(one_way.into_iter().flat_map(|it| figures([(MEASURED_MS, (2 * it).as_millis() as u64)])));
         // Some faults act before they are recorded as applied, so the history alone does not show every overlap.

@@ -1,15 +1,17 @@
 //! A fault as it stands in a plan: which, and how much of it.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use super::{
-    DataFile, Fault, FileDamage, Firewall, MemberFlags, Sickness, Victims, archive, backup, bandwidth, clock,
-    compaction, corrupt, delay, disk_full, fail_fsync, figures, flags, half_open, incident, kill, lag, late_link,
-    no_space, one_way, partition, pause, power_cut, reset, ring, round_trip, slow_fsync, stale_replies, terminate,
-    transfer, upgrade,
+    DataFile, Fault, FileDamage, Firewall, MemberFlags, Sickness, Victims, archive, backup, clock, compaction, corrupt,
+    disk_full, fail_fsync, figures, flags, incident, kill, lag, late_link, links, no_space, pause, power_cut,
+    round_trip, slow_fsync, stale_replies, terminate, transfer, upgrade,
 };
+use crate::cluster::proxy::LinkState;
 use crate::history::Figures;
 
 /// Which fault, and how much.
@@ -431,18 +433,23 @@ impl Spec {
 
     /// The fault itself, under its number in the run; `None` if a script of [`crate::operate`] carries it out.
     pub(crate) fn build(&self, number: u64) -> Option<Box<dyn Fault>> {
+        let on_links = |choose, state| Box::new(links::LinkFault::new(number, choose, state));
+        let millis = Duration::from_millis;
         Some(match self {
             Spec::Kill => Box::new(kill::Kill::default()),
             Spec::Terminate => Box::new(terminate::Terminate::default()),
             Spec::Pause => Box::new(pause::Pause::default()),
-            Spec::Partition => Box::new(partition::Partition::new(number)),
-            Spec::Deaf => Box::new(one_way::OneWay::deaf(number)),
-            Spec::Mute => Box::new(one_way::OneWay::mute(number)),
-            Spec::Ring => Box::new(ring::Ring::new(number)),
-            Spec::HalfOpen => Box::new(half_open::HalfOpen::new(number)),
-            Spec::Delay { ms, jitter_ms } => Box::new(delay::Delay::new(number, *ms, *jitter_ms)),
-            Spec::Reset => Box::new(reset::Reset::new(number)),
-            Spec::Bandwidth { bytes_per_second } => Box::new(bandwidth::Bandwidth::new(number, *bytes_per_second)),
+            Spec::Partition => on_links(links::between, LinkState::Hold),
+            Spec::Deaf => on_links(links::inward, LinkState::Hold),
+            Spec::Mute => on_links(links::outward, LinkState::Hold),
+            Spec::Ring => on_links(links::ring, LinkState::Hold),
+            Spec::HalfOpen => on_links(links::of_clients, LinkState::HalfOpen(Instant::now())),
+            Spec::Delay { ms, jitter_ms: 0 } => on_links(links::between, LinkState::Delay(millis(*ms))),
+            Spec::Delay { ms, jitter_ms } => {
+                on_links(links::between, LinkState::Jitter(millis(*ms), millis(ms + jitter_ms)))
+            }
+            Spec::Reset => on_links(links::with_clients, LinkState::Reset),
+            Spec::Bandwidth { bytes_per_second } => on_links(links::between, LinkState::Rate(*bytes_per_second)),
             Spec::SlowFsync { delay_ms } => Box::new(slow_fsync::SlowFsync::new(*delay_ms)),
             Spec::FailFsync => Box::new(fail_fsync::FailFsync::default()),
             Spec::DiskFull => Box::new(disk_full::DiskFull::default()),

@@ -181,12 +181,7 @@ impl StaleReplies {
         };
         let played = play(schedule, &Proxied { ground, names, number: self.number }).await;
         ground.cluster.links().lift(self.number);
-        let unusable = |error: fairlead_etcd_client::Error| Error::Member {
-            member: "the cluster".to_owned(),
-            what: "have usable addresses",
-            why: error.to_string(),
-        };
-        self.played = played.map_err(unusable)?;
+        self.played = played.map_err(Error::unusable)?;
         Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Error, Fault, Ground, figures};
+use super::{Error, Fault, Ground, figures, witnessed};
 use crate::cluster::process::State;
 use crate::history::Figures;
 
@@ -36,10 +36,7 @@ impl Fault for Terminate {
     }
 
     async fn witness(&mut self, _: &Ground) -> Result<Figures, Error> {
-        match self.ended {
-            0 => Err(Error::NoEffect("no member was running".to_owned())),
-            ended => Ok(figures([("ended", ended), ("slowest_ms", self.slowest_ms)])),
-        }
+        witnessed([("ended", self.ended), ("slowest_ms", self.slowest_ms)], "no member was running")
     }
 
     async fn heal(&mut self, ground: &Ground) -> Result<Figures, Error> {

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use fairlead_etcd_client::Client;
-use tokio::task::JoinHandle;
 use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::{Error, Fault, Ground, figures};
 use crate::history::Figures;
@@ -15,7 +15,7 @@ use crate::history::Figures;
 pub(super) struct Transfer {
     every: Duration,
     seen: Arc<Seen>,
-    task: Option<JoinHandle<()>>,
+    task: Option<AbortOnDropHandle<()>>,
 }
 
 /// What has come of it.
@@ -59,12 +59,12 @@ impl Fault for Transfer {
     async fn apply(&mut self, ground: &Ground, _: &[String]) -> Result<Figures, Error> {
         let admins: Vec<Client> = ground.voters().iter().map(|name| ground.admin(name).clone()).collect();
         let (every, seen) = (self.every, Arc::clone(&self.seen));
-        self.task = Some(fairlead_task::spawn(async move {
+        self.task = Some(AbortOnDropHandle::new(fairlead_task::spawn(async move {
             loop {
                 hand_on(&admins, &seen).await;
                 sleep(every).await;
             }
-        }));
+        })));
         Ok(Figures::new())
     }
 
@@ -78,17 +78,7 @@ impl Fault for Transfer {
     }
 
     async fn heal(&mut self, _: &Ground) -> Result<Figures, Error> {
-        if let Some(task) = self.task.take() {
-            task.abort();
-        }
+        self.task = None;
         Ok(Figures::new())
-    }
-}
-
-impl Drop for Transfer {
-    fn drop(&mut self) {
-        if let Some(task) = &self.task {
-            task.abort();
-        }
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::{Error, Fault, Ground, figures};
+use super::{Error, Fault, Ground, witnessed};
 use crate::history::Figures;
 
 /// How long the cluster serves with mixed versions between two restarts.
@@ -38,10 +38,10 @@ impl Fault for Upgrade {
     }
 
     async fn witness(&mut self, ground: &Ground) -> Result<Figures, Error> {
-        match self.upgraded.len() as u64 {
-            0 => Err(Error::NoEffect("no member ran the older binary".to_owned())),
-            upgraded => Ok(figures([("upgraded", upgraded), ("outdated", ground.outdated().len() as u64)])),
-        }
+        witnessed(
+            [("upgraded", self.upgraded.len() as u64), ("outdated", ground.outdated().len() as u64)],
+            "no member ran the older binary",
+        )
     }
 
     async fn heal(&mut self, ground: &Ground) -> Result<Figures, Error> {

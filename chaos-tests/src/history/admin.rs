@@ -5,7 +5,7 @@
 //! What the harness itself does (a wipe, an isolation, a restore) is an operation of member [`ADMIN_FROM`]. None of these keys
 //! exists in the store.
 
-use super::{Answer, Compare, Delete, KeyValue, Put, Range, Ranged, Relation, Request, Target, Txn};
+use super::{Answer, Delete, KeyValue, Put, Range, Ranged, Request, Target, Txn};
 
 /// Operations of members with this id or a higher one are on registers.
 pub(crate) const ADMIN_FROM: u64 = 2_000;
@@ -99,9 +99,7 @@ pub(crate) fn listed(registers: impl IntoIterator<Item = (String, String)>) -> A
 
 /// A login. Its transaction succeeds if the password is accepted.
 pub(crate) fn login(user: &str, password: &str) -> Request {
-    let compare =
-        Compare { key: register(PASSWORD, user), is: Relation::Equal, to: Target::Value(password.to_owned()) };
-    Request::Txn(Txn { compares: vec![compare], ..Txn::default() })
+    Request::guarded(register(PASSWORD, user), Target::Value(password.to_owned()), Vec::new(), Vec::new())
 }
 
 /// Members as the value of a register.

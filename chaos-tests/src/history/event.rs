@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::answer::Outcome;
 use super::request::{Request, unset};
 use super::watch::Watch;
+use super::{WatchEvent, WatchStep};
 
 /// Named figures of a fault: what was asked, done, seen. The unit is in the name (`delay_ms`).
 pub type Figures = BTreeMap<String, i64>;
@@ -245,4 +246,14 @@ pub enum Change {
     },
     /// Anything that changes neither keys nor leases: a blank entry, a membership, a checkpoint.
     Other(String),
+}
+
+impl Event {
+    /// What it delivers, if it is a response of a watch.
+    pub(crate) fn watch_events(&self) -> &[WatchEvent] {
+        match self {
+            Event::Watch(Watch { step: WatchStep::Events(batch), .. }) => &batch.events,
+            _ => &[],
+        }
+    }
 }

@@ -263,6 +263,21 @@ pub struct Resign {
 }
 
 impl Request {
+    /// A linearizable read of one key.
+    pub(crate) fn get(key: String) -> Request {
+        Request::Range(Range { key, ..Range::default() })
+    }
+
+    /// A put without a lease.
+    pub(crate) fn put(key: String, value: String) -> Request {
+        Request::Put(Put { key, value, ..Put::default() })
+    }
+
+    /// A transaction whose one condition is that `key` equals `to`.
+    pub(crate) fn guarded(key: String, to: Target, success: Vec<Request>, failure: Vec<Request>) -> Request {
+        Request::Txn(Txn { compares: vec![Compare { key, is: Relation::Equal, to }], success, failure })
+    }
+
     /// Whether it can change keys or leases when it succeeds.
     #[must_use]
     pub fn may_write(&self) -> bool {

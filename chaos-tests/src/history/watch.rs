@@ -120,6 +120,17 @@ pub enum WatchEvent {
     },
 }
 
+impl WatchStep {
+    /// The revision up to which its events or its progress notification reach.
+    pub(crate) fn reached(&self) -> Option<i64> {
+        match self {
+            WatchStep::Events(batch) => batch.events.iter().map(WatchEvent::revision).max(),
+            WatchStep::Progress(progress) => Some(progress.revision),
+            _ => None,
+        }
+    }
+}
+
 impl WatchEvent {
     /// The key.
     #[must_use]

@@ -271,9 +271,7 @@ impl Store {
     /// Takes over a key as somebody saw it at `revision`, which no request explains.
     pub fn install(&mut self, key: &str, kv: Option<&KeyValue>, revision: i64) {
         self.revision = self.revision.max(revision);
-        self.attach(key, kv.map_or(0, |kv| kv.lease));
-        self.keys.entry(key.to_owned()).or_default().push(Version { revision, kv: kv.cloned() });
-        self.note(revision, key);
+        self.change(key, kv.cloned(), revision);
     }
 
     /// The refusals that come before any effect.

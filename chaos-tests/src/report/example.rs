@@ -13,7 +13,7 @@ use super::facts::Facts;
 use super::words;
 use crate::check::{Op, Violation};
 use crate::history::names::Names;
-use crate::history::{Event, Line, Record, Request, WatchStep, covers};
+use crate::history::{Event, Line, Record, Request, covers};
 
 /// Records of one counter-example.
 pub(super) const SHOWN_MAX: usize = 48;
@@ -118,13 +118,7 @@ fn key_of(facts: &Facts<'_>, by_op: &ByOp, record: &Record) -> Option<String> {
     if let Some(op) = by_op.of(facts, record) {
         return first_key(op.request).map(str::to_owned);
     }
-    match &record.event {
-        Event::Watch(watch) => match &watch.step {
-            WatchStep::Events(batch) => batch.events.first().map(|event| event.key().to_owned()),
-            _ => None,
-        },
-        _ => None,
-    }
+    record.event.watch_events().first().map(|event| event.key().to_owned())
 }
 
 fn first_key(request: &Request) -> Option<&str> {

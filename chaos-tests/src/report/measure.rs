@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::facts::{End, Facts, end, is_timed};
+use crate::check::floors;
 use crate::history::Request;
 
 /// Parts of the time.
@@ -218,20 +219,11 @@ fn steps_back(facts: &Facts<'_>) -> Vec<(u64, i64)> {
             last = last.max(event.revision());
         }
     }
-    let mut answers: Vec<(u64, i64)> =
-        facts.ops.iter().filter_map(|op| op.ok().map(|(mark, answered)| (mark.at, answered.revision))).collect();
-    answers.sort_unstable();
-    let mut highest = 0;
-    for (_, revision) in &mut answers {
-        highest = highest.max(*revision);
-        *revision = highest;
-    }
-    let reads = facts.ops.iter().filter(|op| op.is_linearizable_read() || matches!(op.request, Request::Put(_)));
-    for op in reads {
-        let Some((mark, answered)) = op.ok() else { continue };
-        let before = answers.partition_point(|(at, _)| *at < op.invoked.at);
-        let floor = before.checked_sub(1).and_then(|at| answers.get(at)).map_or(0, |(_, revision)| *revision);
-        if answered.revision < floor {
+    let reads = facts.ops.iter().zip(floors(&facts.ops));
+    for (op, floor) in reads.filter(|(op, _)| op.is_linearizable_read() || matches!(op.request, Request::Put(_))) {
+        if let Some((mark, answered)) = op.ok()
+            && answered.revision < floor
+        {
             back.push((mark.at, answered.revision));
         }
     }

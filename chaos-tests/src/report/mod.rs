@@ -21,7 +21,6 @@ mod summary;
 pub(crate) mod words;
 
 use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 
 pub use example::{Part, Shown};
@@ -126,11 +125,10 @@ pub(crate) fn write_with(
     judged: &[Judged],
     table: Option<&Table>,
 ) -> Result<Summary, Error> {
-    let failed = |path: &Path, source: io::Error| Error::File { path: path.to_owned(), source };
     let report = Report::with(history, judged, &path.display().to_string(), table);
-    let report = report.map_err(|error| failed(&files.json, error.into()))?;
+    let report = report.map_err(Error::file(&files.json))?;
     for (to, text) in files.all().into_iter().zip([&report.html, &report.junit, &report.json]) {
-        fs::write(to, text).map_err(|source| failed(to, source))?;
+        fs::write(to, text).map_err(Error::file(to))?;
     }
     Ok(report.summary)
 }

@@ -1,7 +1,7 @@
 //! Why a run has no verdict.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::cluster::process;
 use crate::fault;
@@ -58,4 +58,11 @@ pub enum Error {
         /// What.
         left: Vec<String>,
     },
+}
+
+impl Error {
+    /// Names the file, for `map_err`.
+    pub(crate) fn file<E: Into<io::Error>>(path: &Path) -> impl Fn(E) -> Error {
+        move |source| Error::File { path: path.to_owned(), source: source.into() }
+    }
 }

@@ -6,7 +6,8 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use crate::fault::{Error, Ground};
-use crate::history::{Event, HashKv, MemberStep, Range, Request};
+use crate::history::{Event, HashKv, Range, Request};
+use crate::record::Recorder;
 use fairlead_etcd_client::pb;
 
 /// Keys of one final read: its answer has to fit a line of the history.
@@ -16,24 +17,31 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// Waits until all members have applied the same and records how far each is; the highest revision.
 pub(super) async fn converge(ground: &Ground, within: Duration) -> i64 {
-    let (names, until) = (ground.voters(), Instant::now() + within);
+    let voters = ground.voters();
+    let ask = || join_all(voters.iter().map(|name| async { (ground.number(name), ground.status(name).await) }));
+    converge_on(&ground.recorder, within, LOOK_EVERY, ask).await
+}
+
+/// As [`converge`], for members that `ask` gives the numbers and statuses of.
+pub(crate) async fn converge_on<F>(
+    recorder: &Recorder,
+    within: Duration,
+    interval: Duration,
+    ask: impl Fn() -> F,
+) -> i64
+where
+    F: Future<Output = Vec<(u64, Option<pb::StatusResponse>)>>,
+{
+    let until = Instant::now() + within;
     loop {
-        let statuses = join_all(names.iter().map(|name| ground.status(name))).await;
-        let mut applied = Vec::new();
-        let mut revisions = Vec::new();
-        for (name, status) in names.iter().zip(&statuses) {
-            let Some(status) = status else { continue };
-            let revision = status.header.as_ref().map_or(0, |header| header.revision);
-            applied.push(status.raft_applied_index);
-            revisions.push(revision);
-            let step = MemberStep::Status { applied: status.raft_applied_index, revision, term: status.raft_term };
-            ground.recorder.member(ground.number(name), step);
+        let statuses = ask().await;
+        let revisions = statuses.iter().filter_map(|(number, status)| Some(recorder.status(*number, status.as_ref()?)));
+        let revision = revisions.max().unwrap_or(0);
+        let applied = Vec::from_iter(statuses.iter().map(|(_, status)| Some(status.as_ref()?.raft_applied_index)));
+        if applied.iter().all(|index| index.is_some() && *index == applied[0]) || Instant::now() > until {
+            return revision;
         }
-        let same = applied.len() == names.len() && applied.iter().min() == applied.iter().max();
-        if same || Instant::now() > until {
-            return revisions.into_iter().max().unwrap_or(0);
-        }
-        sleep(LOOK_EVERY).await;
+        sleep(interval).await;
     }
 }
 

@@ -2,7 +2,6 @@
 //!
 //! The history has only the plan's own clients. The revisions of other programs are gaps in it, so the members' logs are left out.
 
-use std::fs;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -11,16 +10,16 @@ use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::run_plan::{DRAIN, close, doubt, recorder_with, start};
+use super::run_plan::{DRAIN, close, doubt, set_up};
 use super::target::Candidate;
-use super::{Error, Options, Plan, finals, left, liveness, logs, restore, watcher};
+use super::{Error, Options, Plan, finals, liveness, logs, restore, watcher};
 use crate::cluster::process::Cluster;
-use crate::fault::ledger::{Ledger, Process, Undo, undo_abandoned};
+use crate::fault::ledger::Process;
 use crate::fault::{Ground, MEASURED_MS};
-use crate::history::{MemberStep, Phase, Put, Range, Request};
+use crate::history::{Phase, Put, Range, Request};
 use crate::nemesis::{Planned, execute};
 use crate::record::Recorder;
-use crate::traffic::etcd::{Kind, Scribes, Seat, Traffic};
+use crate::traffic::etcd::{Kind, Scribes, Traffic};
 
 /// The keys of the clients that a host can have. Kubernetes' keys start with a slash, or are `compact_rev_key`.
 const OWN_KEYS: (&str, &str) = ("l", "v");
@@ -45,27 +44,12 @@ impl Host {
         if let Some(crowd) = plan.crowds.iter().find(|crowd| !keeps_to_itself(crowd.kind)) {
             return Err(Error::Precondition { what: format!("{:?} clients cannot share a store", crowd.kind) });
         }
-        let failed = |source| Error::File { path: options.ledgers.clone(), source };
-        undo_abandoned(&options.ledgers).map_err(failed)?;
         // The plan lacks the faults and the other programs, so it must not be replayed.
-        let stored = serde_json::json!({"scenario": plan.scenario});
-        let recorder = Arc::new(recorder_with(plan, stored, candidate, options)?);
-        let ledger = Ledger::open(&options.ledgers).map_err(failed)?;
-        let cluster = start(plan, candidate.program.clone(), options).await?;
-        if options.keep.is_none() {
-            ledger.enter(Undo::Folder(cluster.dir().to_owned())).map_err(failed)?;
-        }
-        let ground = Arc::new(Ground::new(cluster, recorder, ledger, candidate.program.clone(), plan)?);
+        let ground = set_up(plan, false, candidate, candidate.program.clone(), options).await?;
         *ground.logs.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        for number in 1..=plan.members as u64 {
-            ground.recorder.member(number, MemberStep::Started);
-            ground.recorder.member(number, MemberStep::Ready);
-        }
         let mut watcher = JoinSet::new();
         watcher.spawn_boxed(watcher::watch(Arc::clone(&ground)));
-        let proxied = ground.seats().into_iter().zip(ground.cluster.members());
-        let seats: Arc<Vec<Seat>> =
-            Arc::new(proxied.map(|(seat, member)| Seat { url: member.client_proxy_url(), ..seat }).collect());
+        let seats = Arc::new(ground.proxied_seats());
         let timeout = Duration::from_millis(plan.request_ms);
         let scribes = Scribes::start_on(OWN_KEYS, &ground.recorder, &seats)?;
         let traffic = Traffic::start(&plan.crowds, 0, plan.seed, timeout, &seats, &ground.recorder, &ground.lull)?;
@@ -84,19 +68,11 @@ impl Host {
         &self.ground.recorder
     }
 
-    /// Applies a fault after its `at_ms`, witnesses it and undoes it.
+    /// Applies a fault after its `at_ms`, witnesses it and undoes it. Returns the milliseconds that a slow sync or a round trip really took.
     ///
     /// # Errors
     /// Why it had no effect, or could not be undone.
-    pub async fn inject(&self, planned: &Planned) -> Result<(), String> {
-        self.inject_measured(planned).await.map(drop)
-    }
-
-    /// As [`Host::inject`], and returns the milliseconds that a slow sync or a round trip really took.
-    ///
-    /// # Errors
-    /// Why it had no effect, or could not be undone.
-    pub async fn inject_measured(&self, planned: &Planned) -> Result<Option<u64>, String> {
+    pub async fn inject(&self, planned: &Planned) -> Result<Option<u64>, String> {
         let done = execute(&self.ground, std::slice::from_ref(planned)).await;
         let measured = done.figures.get(MEASURED_MS).map(|ms| ms.unsigned_abs());
         done.stuck.into_iter().chain(done.missed).next().map_or(Ok(measured), Err)
@@ -140,8 +116,7 @@ impl Host {
         scribes.reach(last.unwrap_or(0), Duration::from_millis(self.plan.limits.watch_ms)).await;
         scribes.stop().await;
         finals::hashes(ground, revision).await;
-        let scanned = logs::scan(ground, self.plan.members, self.plan.may_end());
-        scanned.map_err(|source| Error::File { path: ground.cluster.dir().to_owned(), source })?;
+        logs::scan(ground, self.plan.members, self.plan.may_end()).map_err(Error::file(ground.cluster.dir()))?;
         Ok(recorder.finish()?)
     }
 
@@ -151,18 +126,11 @@ impl Host {
     /// # Errors
     /// What failed.
     pub async fn restore(&self, backup: &Path, bump: u64) -> Result<(), String> {
-        let (ground, members) = (&self.ground, self.cluster().members());
-        let peers: Vec<String> = members.iter().map(|it| format!("{}={}", it.name(), it.peer_url())).collect();
-        let peers = peers.join(",");
-        for member in members {
-            ground.kill(member.name()).await.map_err(|error| error.to_string())?;
+        let members = Vec::from_iter(self.cluster().members());
+        for member in &members {
+            self.ground.kill(member.name()).await.map_err(|error| error.to_string())?;
         }
-        for member in members {
-            fs::remove_dir_all(member.data_dir()).map_err(|error| format!("cannot remove the old data: {error}"))?;
-            restore::restore_member(&ground.program, member, backup, &peers, "restored", bump).await?;
-            member.set_cluster(&peers, "new");
-        }
-        ground.start_together(&ground.voters()).await.map_err(|error| error.to_string())
+        restore::restore_members(&self.ground, &members, backup, "restored", bump).await
     }
 
     /// Completes the history, stops the members, and checks that nothing is left.
@@ -174,9 +142,6 @@ impl Host {
         let Host { watcher, ground, options, .. } = self;
         watcher.into_inner().unwrap_or_else(PoisonError::into_inner).shutdown().await;
         let processes: Vec<Process> = ground.cluster.members().iter().filter_map(|it| Process::of(it.pid()?)).collect();
-        let dir = ground.cluster.dir().to_owned();
-        close(ground, &options).await?;
-        let left = left::left(&processes, &dir, options.keep.is_some());
-        if left.is_empty() { Ok(()) } else { Err(Error::Left { left }) }
+        close(ground, &processes, &options).await
     }
 }

@@ -27,6 +27,8 @@ mod watcher;
 mod workers;
 
 pub use error::Error;
+#[cfg(feature = "simulation")]
+pub(crate) use finals::converge_on;
 pub use host::Host;
 pub(crate) use outcome::overall;
 pub use outcome::{Ran, Verdict, check_file, judge_history};

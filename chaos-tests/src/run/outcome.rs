@@ -86,7 +86,7 @@ pub(crate) fn overall(judged: &[Judged], logged: bool) -> Verdict {
 /// # Errors
 /// When it cannot be read.
 pub fn judge_history(path: &Path) -> Result<(History, Vec<Judged>), Error> {
-    let opened = File::open(path).map_err(|source| Error::File { path: path.to_owned(), source })?;
+    let opened = File::open(path).map_err(Error::file(path))?;
     let read = History::read(BufReader::new(opened));
     let history = read.map_err(|source| Error::Read { path: path.to_owned(), source })?;
     let judged = check::judge(&history);

@@ -52,7 +52,7 @@ pub(super) async fn restore_alone(ground: &Ground, epoch: usize, id: u64, source
     cluster.shutdown().await?;
     // There are many of these, each with a preallocated log.
     if expected && matches!(source, Source::Archive(_)) {
-        std::fs::remove_dir_all(&data_dir).map_err(|source| Error::File { path: data_dir, source })?;
+        std::fs::remove_dir_all(&data_dir).map_err(Error::file(&data_dir))?;
     }
     Ok(())
 }
@@ -95,19 +95,26 @@ pub(super) async fn replace_cluster(ground: &Ground, epoch: usize, bump: bool) -
     let Some(restore) = ground.operator.begin_restore(bump).await else { return false };
     let members: Vec<&Member> =
         restore.seats.iter().map(|seat| &ground.cluster.members()[seat.member as usize - 1]).collect();
+    let started = restore_members(ground, &members, restore.file(), &format!("restored-{epoch}"), restore.bump).await;
+    restore.finish(started.map_err(|why| why.chars().take(ERROR_CHARS_MAX).collect())).await
+}
+
+/// Replaces the data of members that have stopped by a backup, and starts them as a new cluster.
+pub(super) async fn restore_members(
+    ground: &Ground,
+    members: &[&Member],
+    backup: &Path,
+    token: &str,
+    bump: u64,
+) -> Result<(), String> {
     let peers: Vec<String> = members.iter().map(|member| format!("{}={}", member.name(), member.peer_url())).collect();
-    let (peers, token) = (peers.join(","), format!("restored-{epoch}"));
-    let started = async {
-        for member in &members {
-            std::fs::remove_dir_all(member.data_dir())
-                .map_err(|error| format!("cannot remove the old data: {error}"))?;
-            restore_member(&ground.program, member, restore.file(), &peers, &token, restore.bump).await?;
-            member.set_cluster(&peers, "new");
-        }
-        ground.start_together(&ground.voters()).await.map_err(|error| error.to_string())
-    };
-    let started = started.await.map_err(|why| why.chars().take(ERROR_CHARS_MAX).collect());
-    restore.finish(started).await
+    let peers = peers.join(",");
+    for member in members {
+        std::fs::remove_dir_all(member.data_dir()).map_err(|error| format!("cannot remove the old data: {error}"))?;
+        restore_member(&ground.program, member, backup, &peers, token, bump).await?;
+        member.set_cluster(&peers, "new");
+    }
+    ground.start_together(&ground.voters()).await.map_err(|error| error.to_string())
 }
 
 /// The program with the command `snapshot restore`: ours, or `etcdutl` or else `etcdctl` from etcd's own directory.
@@ -120,7 +127,7 @@ pub(super) fn restore_tool(target: &Target) -> Option<PathBuf> {
     }
 }
 
-pub(super) async fn restore_member(
+async fn restore_member(
     target: &Target,
     member: &Member,
     backup: &Path,

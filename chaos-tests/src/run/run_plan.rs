@@ -77,29 +77,11 @@ pub(crate) async fn run_with(
     nemesis: Option<&dyn Nemesis>,
 ) -> Result<Ran, Error> {
     let first_program = first_program(plan, candidate)?;
-    let undone = undo_abandoned(&options.ledgers);
-    undone.map_err(|source| Error::File { path: options.ledgers.clone(), source })?;
-    let recorder = Arc::new(match nemesis {
-        Some(_) => recorder_with(plan, serde_json::json!({"scenario": plan.scenario}), candidate, options)?,
-        None => recorder(plan, candidate, options)?,
-    });
-    let ledger = Ledger::open(&options.ledgers);
-    let ledger = ledger.map_err(|source| Error::File { path: options.ledgers.clone(), source })?;
-    let cluster = start(plan, first_program, options).await?;
-    let (dir, dir_stays) = (cluster.dir().to_owned(), options.keep.is_some());
-    if !dir_stays {
-        let entered = ledger.enter(Undo::Folder(dir.clone()));
-        entered.map_err(|source| Error::File { path: options.ledgers.clone(), source })?;
-    }
-    let ground = Arc::new(Ground::new(cluster, Arc::clone(&recorder), ledger, candidate.program.clone(), plan)?);
+    let ground = set_up(plan, nemesis.is_none(), candidate, first_program, options).await?;
+    let recorder = Arc::clone(&ground.recorder);
     let mut processes = HashSet::new();
     let doubts = play_epochs(plan, &ground, &mut processes, nemesis).await?;
-    close(ground, options).await?;
-    let processes: Vec<Process> = processes.into_iter().collect();
-    let left = left::left(&processes, &dir, dir_stays);
-    if !left.is_empty() {
-        return Err(Error::Left { left });
-    }
+    close(ground, &Vec::from_iter(processes), options).await?;
     recorder.finish()?;
     let (path, report) = (options.history.clone(), Files::beside(&options.history));
     let files = report.clone();
@@ -109,8 +91,7 @@ pub(crate) async fn run_with(
         let summary = report::write(&files, &path, &history, &judged)?;
         Ok::<_, Error>((is_logged(&history), judged, summary))
     });
-    let failed = |error: tokio::task::JoinError| Error::File { path: options.history.clone(), source: error.into() };
-    let (logged, judged, summary) = judging.await.map_err(failed)??;
+    let (logged, judged, summary) = judging.await.map_err(Error::file(&options.history))??;
     Ok(Ran {
         scenario: plan.scenario.clone(),
         seed: plan.seed,
@@ -124,19 +105,34 @@ pub(crate) async fn run_with(
     })
 }
 
-fn recorder(plan: &Plan, candidate: &Candidate, options: &Options) -> Result<Recorder, Error> {
-    let stored = serde_json::to_value(plan);
-    let stored = stored.map_err(|error| Error::File { path: options.history.clone(), source: error.into() })?;
-    recorder_with(plan, stored, candidate, options)
+/// Opens the history and the ledger, and starts the members on `program`. Only the history of a replayable run has the whole plan.
+pub(super) async fn set_up(
+    plan: &Plan,
+    is_replayable: bool,
+    candidate: &Candidate,
+    program: Target,
+    options: &Options,
+) -> Result<Arc<Ground>, Error> {
+    undo_abandoned(&options.ledgers).map_err(Error::file(&options.ledgers))?;
+    let recorder = Arc::new(recorder(plan, is_replayable, candidate, options)?);
+    let ledger = Ledger::open(&options.ledgers).map_err(Error::file(&options.ledgers))?;
+    let cluster = start(plan, program, options).await?;
+    if options.keep.is_none() {
+        ledger.enter(Undo::Folder(cluster.dir().to_owned())).map_err(Error::file(&options.ledgers))?;
+    }
+    let ground = Ground::new(cluster, recorder, ledger, candidate.program.clone(), plan)?;
+    for number in 1..=plan.members as u64 {
+        ground.recorder.member(number, MemberStep::Started);
+        ground.recorder.member(number, MemberStep::Ready);
+    }
+    Ok(Arc::new(ground))
 }
 
-/// `stored` is what the header has as its plan.
-pub(super) fn recorder_with(
-    plan: &Plan,
-    stored: serde_json::Value,
-    candidate: &Candidate,
-    options: &Options,
-) -> Result<Recorder, Error> {
+fn recorder(plan: &Plan, is_replayable: bool, candidate: &Candidate, options: &Options) -> Result<Recorder, Error> {
+    let stored = match is_replayable {
+        true => serde_json::to_value(plan).map_err(Error::file(&options.history))?,
+        false => serde_json::json!({"scenario": plan.scenario}),
+    };
     let header = Header {
         schema: SCHEMA,
         seed: plan.seed,
@@ -148,7 +144,7 @@ pub(super) fn recorder_with(
         plan: Some(stored),
     };
     if let Some(folder) = options.history.parent() {
-        fs::create_dir_all(folder).map_err(|source| Error::File { path: folder.to_owned(), source })?;
+        fs::create_dir_all(folder).map_err(Error::file(folder))?;
     }
     Ok(Recorder::create(&options.history, &header)?)
 }
@@ -194,7 +190,7 @@ fn first_program(plan: &Plan, candidate: &Candidate) -> Result<Target, Error> {
     }
 }
 
-pub(super) async fn start(plan: &Plan, program: Target, options: &Options) -> Result<Cluster, Error> {
+async fn start(plan: &Plan, program: Target, options: &Options) -> Result<Cluster, Error> {
     let spares = plan.faults().map(Spec::spares).sum();
     let has_firewall = plan.faults().any(|fault| matches!(fault, Spec::Firewall(_)));
     let network = has_firewall.then(|| Network::create(plan.members + spares)).transpose();
@@ -213,13 +209,14 @@ pub(super) async fn start(plan: &Plan, program: Target, options: &Options) -> Re
                 .prefix("fairlead-chaos-")
                 .tempdir()
                 .map(tempfile::TempDir::keep)
-                .map_err(|source| Error::File { path: std::env::temp_dir(), source })?,
+                .map_err(Error::file(&std::env::temp_dir()))?,
         };
         if plan.clocks {
-            config.env = fault::clock_environment(&dir);
+            // The harness fills in `{name}` for each member.
+            config.env = fault::clock_environment(&dir.join("{name}.clock")).unwrap_or_default();
         }
         if archives {
-            fault::archive::create(&dir).map_err(|source| Error::File { path: dir.clone(), source })?;
+            fault::archive::create(&dir).map_err(Error::file(&dir))?;
             config.args.push(format!("--archive-to={}", fault::archive::location(&dir).display()));
         }
         config.dir = Some(dir);
@@ -240,10 +237,6 @@ async fn play_epochs(
     nemesis: Option<&dyn Nemesis>,
 ) -> Result<Vec<String>, Error> {
     let mut doubts = Vec::new();
-    for number in 1..=plan.members as u64 {
-        ground.recorder.member(number, MemberStep::Started);
-        ground.recorder.member(number, MemberStep::Ready);
-    }
     let describe = |planned: &Planned| (planned.at_ms, planned.for_ms, Some(planned.fault.clone()));
     for (number, epoch) in epochs(&plan.schedule, plan.safety_ms, describe).iter().enumerate() {
         let mut playing = Playing::start(ground)?;
@@ -266,8 +259,7 @@ async fn play_epochs(
     // etcd reports a rollback with a panic.
     let may_panic = matches!(ground.program, Target::Etcd(_))
         && plan.faults().any(|it| matches!(it, Spec::Rollback | Spec::HiddenRollback));
-    let scanned = logs::scan(ground, plan.members, plan.may_end() || may_panic);
-    scanned.map_err(|source| Error::File { path: ground.cluster.dir().to_owned(), source })?;
+    logs::scan(ground, plan.members, plan.may_end() || may_panic).map_err(Error::file(ground.cluster.dir()))?;
     Ok(doubts)
 }
 
@@ -285,8 +277,7 @@ struct Playing {
 
 impl Playing {
     fn start(ground: &Arc<Ground>) -> Result<Playing, Error> {
-        let proxied = ground.seats().into_iter().zip(ground.cluster.members());
-        let seats: Vec<Seat> = proxied.map(|(seat, member)| Seat { url: member.client_proxy_url(), ..seat }).collect();
+        let seats = ground.proxied_seats();
         let mut playing = Playing {
             ground: Arc::clone(ground),
             watcher: fairlead_task::spawn(watcher::watch(Arc::clone(ground))),
@@ -435,11 +426,14 @@ fn record_logs(ground: &Ground, doubts: &mut Vec<String>) -> Vec<Entry> {
     entries
 }
 
-/// Ends the members that still run, and closes the ledger.
-pub(super) async fn close(ground: Arc<Ground>, options: &Options) -> Result<(), Error> {
+/// Ends the members that still run, closes the ledger, and checks that nothing is left, of `processes` either.
+pub(super) async fn close(ground: Arc<Ground>, processes: &[Process], options: &Options) -> Result<(), Error> {
     let Some(Ground { cluster, ledger, .. }) = Arc::into_inner(ground) else {
         return Err(Error::Left { left: vec!["a task of the run".to_owned()] });
     };
+    let dir = cluster.dir().to_owned();
     cluster.shutdown().await?;
-    ledger.close().map(drop).map_err(|source| Error::File { path: options.ledgers.clone(), source })
+    ledger.close().map_err(Error::file(&options.ledgers))?;
+    let left = left::left(processes, &dir, options.keep.is_some());
+    if left.is_empty() { Ok(()) } else { Err(Error::Left { left }) }
 }

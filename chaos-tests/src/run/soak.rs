@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::{Error, Ran, Verdict};
 use crate::record::Counted;
+use crate::traffic::cpu::status_bytes;
 
 /// What a soak has come to.
 #[derive(Clone, Debug, Default)]
@@ -76,22 +77,16 @@ where
             }
         }
     }
-    (soaked.took, soaked.memory_mib) = (begun.elapsed(), memory_mib());
+    soaked.took = begun.elapsed();
+    soaked.memory_mib = status_bytes(std::process::id(), "VmHWM").ok().map(|bytes| bytes.div_ceil(1 << 20));
     Ok(soaked)
-}
-
-/// The peak of this process's resident memory (proc(5): VmHWM).
-fn memory_mib() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
-    Some(line.trim().trim_end_matches(" kB").parse::<u64>().ok()?.div_ceil(1_024))
 }
 
 /// Removes what a run has written.
 fn remove(ran: &Ran) -> Result<(), Error> {
     let reported = ran.report.iter().flat_map(|report| report.0.all());
     for path in reported.chain([ran.history.as_path()]) {
-        std::fs::remove_file(path).map_err(|source| Error::File { path: path.to_owned(), source })?;
+        std::fs::remove_file(path).map_err(Error::file(path))?;
     }
     Ok(())
 }

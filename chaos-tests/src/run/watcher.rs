@@ -31,17 +31,8 @@ pub(super) async fn watch(ground: Arc<Ground>) {
             let statuses = join_all(names.iter().map(|name| ground.status(name))).await;
             for (name, status) in names.iter().zip(statuses) {
                 let Some(status) = status else { continue };
-                let (number, header) = (ground.number(name), status.header.unwrap_or_default());
-                let step = MemberStep::Status {
-                    applied: status.raft_applied_index,
-                    revision: header.revision,
-                    term: status.raft_term,
-                };
-                ground.recorder.member(number, step);
-                if status.leader == header.member_id && (status.raft_term, number) > leading {
-                    leading = (status.raft_term, number);
-                    ground.recorder.member(number, MemberStep::Leader { term: status.raft_term });
-                }
+                ground.recorder.status(ground.number(name), &status);
+                ground.recorder.new_leader(ground.number(name), &status, &mut leading);
             }
         }
         sleep(LOOK_EVERY).await;

@@ -160,3 +160,11 @@ pub(super) fn snapshots_often(setting: &Setting) -> Vec<String> {
 pub(super) fn lag(setting: &Setting) -> Spec {
     if setting.ours { LAG_OURS } else { LAG_ETCD }
 }
+
+impl Plan {
+    /// Adds the flags of [`snapshots_often`].
+    pub(super) fn with_frequent_snapshots(mut self, setting: &Setting) -> Plan {
+        self.flags.extend(snapshots_often(setting));
+        self
+    }
+}

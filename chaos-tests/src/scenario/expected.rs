@@ -36,12 +36,6 @@ impl Expected {
         Expected(file.map(|(_, text)| parse(text)).unwrap_or_default())
     }
 
-    /// Whether a scenario has something that must be found.
-    #[must_use]
-    pub fn wants(&self, scenario: &str) -> bool {
-        self.0.iter().any(|it| it.must && it.scenario == scenario)
-    }
-
     /// Why a violation of a guarantee in a scenario is no news of this version; `None` where it is.
     #[must_use]
     pub fn known(&self, scenario: &str, invariant: InvariantId) -> Option<String> {
@@ -114,7 +108,7 @@ mod tests {
             }
         }
         let known = Expected::of("3.4.23");
-        assert!(known.wants("S-08") && !Expected::of("9.9").wants("S-08"));
+        assert!(known.0.iter().any(|it| it.must && it.scenario == "S-08") && Expected::of("9.9").0.is_empty());
         let why = known.known("S-08", InvariantId(29)).unwrap();
         assert!(why.starts_with("etcd#15271"), "{why}");
         assert!(known.known("S-01", InvariantId(25)).unwrap().starts_with("etcd#15220"));

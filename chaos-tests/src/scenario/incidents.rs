@@ -3,7 +3,7 @@
 //!
 //! The members have the default timeouts. The traffic is light, because the scripts send the requests that matter.
 
-use super::build::{Setting, crowd, plan, schedule, snapshots_often};
+use super::build::{Setting, crowd, plan, schedule};
 use super::table::DISK_MIB;
 use crate::fault::{DataFile, FileDamage, Sickness, Spec, Victims};
 use crate::nemesis::Role;
@@ -42,16 +42,12 @@ pub(super) fn damaged_state(setting: &Setting) -> Plan {
     let mut rows = vec![(0, Spec::DamagedFile { file: DataFile::EngineCurrent, damage: FileDamage::Missing })];
     let files = [DataFile::Manifest, DataFile::Table, DataFile::Generation, DataFile::EngineCurrent];
     rows.extend(damage_each(setting, &files));
-    let mut plan = Plan { members: 1, ..incidents("damaged-state", setting, rows) };
-    plan.flags.extend(snapshots_often(setting));
-    plan
+    Plan { members: 1, ..incidents("damaged-state", setting, rows) }.with_frequent_snapshots(setting)
 }
 
 pub(super) fn damaged_member(setting: &Setting) -> Plan {
     let files = [DataFile::Identity, DataFile::NewestSegment, DataFile::Manifest, DataFile::Table];
-    let mut plan = incidents("damaged-member", setting, damage_each(setting, &files));
-    plan.flags.extend(snapshots_often(setting));
-    plan
+    incidents("damaged-member", setting, damage_each(setting, &files)).with_frequent_snapshots(setting)
 }
 
 pub(super) fn rollback(setting: &Setting) -> Plan {
@@ -84,9 +80,7 @@ pub(super) fn standby(setting: &Setting) -> Plan {
 }
 
 pub(super) fn slow_snapshot(setting: &Setting) -> Plan {
-    let mut plan = incidents("slow-snapshot", setting, [(10_000, Spec::SlowSnapshot)]);
-    plan.flags.extend(snapshots_often(setting));
-    plan
+    incidents("slow-snapshot", setting, [(10_000, Spec::SlowSnapshot)]).with_frequent_snapshots(setting)
 }
 
 pub(super) fn lone_start(setting: &Setting) -> Plan {

@@ -189,9 +189,7 @@ fn crashes(setting: &Setting) -> Plan {
         let on = [Role::Leader, Role::Follower(0), Role::Follower(1)][random.below(3) as usize];
         (500 + round * 1_600, random.between(200, 900), on, Spec::Kill)
     });
-    let mut plan = plan("S-02", setting, some(), schedule(rows));
-    plan.flags.extend(snapshots_often(setting));
-    plan
+    plan("S-02", setting, some(), schedule(rows)).with_frequent_snapshots(setting)
 }
 
 fn crash_in_compaction(setting: &Setting) -> Plan {
@@ -227,9 +225,8 @@ fn reads_of_the_deaf(setting: &Setting) -> Plan {
 }
 
 fn watch_over_snapshot(setting: &Setting) -> Plan {
-    let mut plan = plan("S-08", setting, some(), schedule([(500, 0, Role::Follower(0), lag(setting))]));
-    plan.flags.extend(snapshots_often(setting));
-    plan
+    plan("S-08", setting, some(), schedule([(500, 0, Role::Follower(0), lag(setting))]))
+        .with_frequent_snapshots(setting)
 }
 
 fn progress_flood(setting: &Setting) -> Plan {
@@ -255,9 +252,8 @@ fn tombstones(setting: &Setting) -> Plan {
 
 fn future_watches(setting: &Setting) -> Plan {
     let crowds = vec![crowd(Kind::Register, 5, 25), crowd(Kind::Watch, 16, 20)];
-    let mut plan = plan("S-12", setting, crowds, schedule([(500, 0, Role::Follower(1), lag(setting))]));
-    plan.flags.extend(snapshots_often(setting));
-    plan
+    plan("S-12", setting, crowds, schedule([(500, 0, Role::Follower(1), lag(setting))]))
+        .with_frequent_snapshots(setting)
 }
 
 fn stuck_lessor(setting: &Setting) -> Plan {
@@ -300,9 +296,7 @@ fn two_snapshots(setting: &Setting) -> Plan {
         (300, 0, Role::Follower(0), lag(setting)),
         (0, 8_000, Role::All, Spec::Compact { every_ms: 200 }),
     ];
-    let mut plan = plan("S-19", setting, some(), schedule(rows));
-    plan.flags.extend(snapshots_often(setting));
-    plan
+    plan("S-19", setting, some(), schedule(rows)).with_frequent_snapshots(setting)
 }
 
 fn half_dead_switch(setting: &Setting) -> Plan {
@@ -328,18 +322,14 @@ fn power_cut_of_a_quorum(setting: &Setting) -> Plan {
         let at = 500 + round * 6_000;
         [(at, 900, Role::Follower(0), Spec::Kill), (at + 1_100, 300, Role::Majority, Spec::PowerCut)]
     });
-    let mut plan = plan("S-22", setting, crowds, schedule(rows));
-    plan.disk_mib = Some(DISK_MIB);
-    plan
+    Plan { disk_mib: Some(DISK_MIB), ..plan("S-22", setting, crowds, schedule(rows)) }
 }
 
 fn power_cut_of_all(setting: &Setting) -> Plan {
     let mut crowds = some();
     crowds.push(crowd(Kind::Unique, 6, 5));
     let rows = (0..4).map(|round| (1_000 + round * 5_000, 200, Role::All, Spec::PowerCut));
-    let mut plan = plan("S-23", setting, crowds, schedule(rows));
-    plan.disk_mib = Some(DISK_MIB);
-    plan
+    Plan { disk_mib: Some(DISK_MIB), ..plan("S-23", setting, crowds, schedule(rows)) }
 }
 
 fn failed_sync(setting: &Setting) -> Plan {
@@ -351,9 +341,7 @@ fn failed_sync(setting: &Setting) -> Plan {
         (6_000, 1_000, Role::Majority, Spec::FailFsync),
         (12_000, 200, Role::All, Spec::PowerCut),
     ];
-    let mut plan = plan("S-24", setting, crowds, schedule(rows));
-    plan.disk_mib = Some(DISK_MIB);
-    plan
+    Plan { disk_mib: Some(DISK_MIB), ..plan("S-24", setting, crowds, schedule(rows)) }
 }
 
 fn full_disks(setting: &Setting) -> Plan {
@@ -377,9 +365,7 @@ fn bit_rot(setting: &Setting) -> Plan {
 
 fn leader_power_cut(setting: &Setting) -> Plan {
     let rows = (0..4).map(|round| (1_000 + round * 4_500, 0, Role::Leader, Spec::PowerCut));
-    let mut plan = plan("S-29", setting, some(), schedule(rows));
-    plan.disk_mib = Some(DISK_MIB);
-    plan
+    Plan { disk_mib: Some(DISK_MIB), ..plan("S-29", setting, some(), schedule(rows)) }
 }
 
 /// Everything that needs no rights beyond tracing.
@@ -420,9 +406,7 @@ fn upgrade_first(drawn: Vec<Planned>) -> Vec<Planned> {
 pub(super) fn mix(name: &str, setting: &Setting, upgrade_from: Option<&Path>) -> Plan {
     let length_ms = if name == "mixed-long" { 90_000 } else { 25_000 };
     let drawn = expand(setting.seed, &menu(setting, length_ms, upgrade_from));
-    let mut plan = plan(name, setting, everybody(setting), upgrade_first(drawn));
-    plan.flags.extend(snapshots_often(setting));
-    plan
+    plan(name, setting, everybody(setting), upgrade_first(drawn)).with_frequent_snapshots(setting)
 }
 
 fn mixed(setting: &Setting) -> Plan {

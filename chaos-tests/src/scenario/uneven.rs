@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::build::{Setting, crowd, lag, plan, schedule, snapshots_often, some};
+use super::build::{Setting, crowd, lag, plan, schedule, some};
 use crate::fault::{MemberFlags, Spec};
 use crate::model::random::Random;
 use crate::nemesis::Role;
@@ -88,9 +88,7 @@ pub(super) fn upgrade(setting: &Setting) -> Plan {
     ];
     let mut crowds = some();
     crowds.extend([crowd(Kind::Unique, 2, 20), crowd(Kind::Lease, 3, 50)]);
-    let mut plan = plan("upgrade", setting, crowds, schedule(rows));
-    plan.flags.extend(snapshots_often(setting));
-    plan
+    plan("upgrade", setting, crowds, schedule(rows)).with_frequent_snapshots(setting)
 }
 
 /// Each fault of this module that needs no second binary, once and briefly.

@@ -175,14 +175,8 @@ fn word(record: &Record) -> Option<Part> {
 
 /// The revisions that watches had events of.
 fn shown(history: &History) -> BTreeSet<Part> {
-    let events = history.records().iter().filter_map(|record| match &record.event {
-        Event::Watch(watch) => match &watch.step {
-            WatchStep::Events(batch) => Some(&batch.events),
-            _ => None,
-        },
-        _ => None,
-    });
-    events.flatten().map(|event| Part::Revision(event.revision())).collect()
+    let events = history.records().iter().flat_map(|record| record.event.watch_events());
+    events.map(|event| Part::Revision(event.revision())).collect()
 }
 
 /// A record without the events of revisions that are not kept; `None` where nothing is left of it.

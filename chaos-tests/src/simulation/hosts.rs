@@ -7,38 +7,22 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow};
 use fairlead_store::base::simulated;
 use http_body::Body as _;
-use tokio::sync::oneshot;
 use tonic::body::Body;
 use tower::ServiceExt as _;
 
 use super::call::Caller;
-use super::machines::{Order, Simulated};
+use super::machines::Simulated;
 use super::member::client_url;
-use super::network::Host;
 use super::sickness::{BALLAST, cure, is_sick, sicken};
 use super::stage::Stage;
 use crate::fault::Sickness;
 use crate::operate::hosts::Hosts;
 use crate::page::Page;
 
-impl Simulated {
-    /// Runs `work` on the stage after the next step.
-    async fn on_stage<T: Send + 'static>(
-        &self,
-        member: Host,
-        work: impl FnOnce(&mut Stage) -> Result<T> + Send + 'static,
-    ) -> Result<T> {
-        let (sender, result) = oneshot::channel();
-        // The script may have stopped waiting.
-        self.order(member, Order::Run(Box::new(move |stage| drop(sender.send(work(stage))))));
-        result.await.context("the simulation has ended")?
-    }
-}
-
 #[tonic::async_trait]
 impl Hosts for Simulated {
     async fn election_timeout(&self) -> Result<Duration> {
-        let longest = self.on_stage(0, |stage| stage.election_ms().into_iter().max().context("there is no member"));
+        let longest = self.on_stage(|stage| stage.election_ms().into_iter().max().context("there is no member"));
         longest.await.map(Duration::from_millis)
     }
 
@@ -63,43 +47,43 @@ impl Hosts for Simulated {
             stage.take_down(member, gracefully);
             Ok(())
         };
-        self.on_stage(member, stop).await?;
+        self.on_stage(stop).await?;
         self.until_exit(member).await
     }
 
     async fn try_start(&self, member: usize) -> Result<()> {
-        self.on_stage(member, move |stage| stage.start(member)).await
+        self.on_stage(move |stage| stage.start(member)).await
     }
 
     async fn until_exit(&self, member: usize) -> Result<()> {
-        while self.on_stage(member, move |stage| Ok(stage.member(member).has_power())).await? {}
+        while self.on_stage(move |stage| Ok(stage.member(member).has_power())).await? {}
         Ok(())
     }
 
     async fn bring_up(&self, member: usize) -> Result<()> {
-        self.on_stage(member, move |stage| stage.bring_up(member)).await
+        self.on_stage(move |stage| stage.bring_up(member)).await
     }
 
     async fn files(&self, member: usize) -> Result<Vec<PathBuf>> {
-        self.on_stage(member, move |stage| Ok(stage.member(member).files()?)).await
+        self.on_stage(move |stage| Ok(stage.member(member).files()?)).await
     }
 
     async fn read(&self, member: usize, file: &Path) -> Result<Option<Vec<u8>>> {
         let file = file.to_owned();
-        self.on_stage(member, move |stage| Ok(stage.member(member).read(&file)?)).await
+        self.on_stage(move |stage| Ok(stage.member(member).read(&file)?)).await
     }
 
     async fn write(&self, member: usize, file: &Path, content: Option<Vec<u8>>) -> Result<()> {
         let file = file.to_owned();
-        self.on_stage(member, move |stage| Ok(stage.member(member).write(&file, content)?)).await
+        self.on_stage(move |stage| Ok(stage.member(member).write(&file, content)?)).await
     }
 
     async fn copy_data(&self, member: usize) -> Result<()> {
-        self.on_stage(member, move |stage| stage.member(member).copy_data()).await
+        self.on_stage(move |stage| stage.member(member).copy_data()).await
     }
 
     async fn swap_data(&self, member: usize) -> Result<()> {
-        self.on_stage(member, move |stage| stage.member(member).swap_data()).await
+        self.on_stage(move |stage| stage.member(member).swap_data()).await
     }
 
     async fn promote_standby(&self, _: usize) -> Result<String> {
@@ -138,7 +122,7 @@ impl Hosts for Simulated {
             sicken(stage, member, sickness);
             Ok(())
         };
-        self.on_stage(member, begin).await
+        self.on_stage(begin).await
     }
 
     fn keep_full(&self, _: usize) -> Result<()> {
@@ -146,10 +130,10 @@ impl Hosts for Simulated {
     }
 
     async fn is_sick(&self, member: usize, sickness: Sickness) -> Result<bool> {
-        self.on_stage(member, move |stage| Ok(is_sick(stage, member, sickness))).await
+        self.on_stage(move |stage| Ok(is_sick(stage, member, sickness))).await
     }
 
     async fn cure(&self, member: usize, sickness: Sickness) -> Result<()> {
-        self.on_stage(member, move |stage| cure(stage, member, sickness)).await
+        self.on_stage(move |stage| cure(stage, member, sickness)).await
     }
 }

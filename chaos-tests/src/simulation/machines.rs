@@ -12,25 +12,15 @@ use super::network::{Host, Network};
 use super::stage::Stage;
 use crate::operate::Machines;
 
-/// What is to be done to a member.
-pub(super) enum Order {
-    PrepareJoin {
-        address: Host,
-        initial_cluster: String,
-    },
-    Start,
-    /// Is sent whether the member was running.
-    Stop(oneshot::Sender<bool>),
-    Wipe,
-    Run(Box<dyn FnOnce(&mut Stage) + Send>),
-}
+/// What is to be done after the next step. An error ends the run.
+pub(super) type Order = Box<dyn FnOnce(&mut Stage) -> anyhow::Result<()> + Send>;
 
 /// The members of a simulation. Clones share the queue.
 #[derive(Clone)]
 pub(super) struct Simulated {
     pub(super) network: Network,
     pub(super) members: usize,
-    orders: Arc<Mutex<Vec<(Host, Order)>>>,
+    orders: Arc<Mutex<Vec<Order>>>,
 }
 
 impl Simulated {
@@ -39,12 +29,26 @@ impl Simulated {
     }
 
     /// The orders since the last call, oldest first.
-    pub(super) fn take_orders(&self) -> Vec<(Host, Order)> {
+    pub(super) fn take_orders(&self) -> Vec<Order> {
         std::mem::take(&mut *self.orders.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    pub(super) fn order(&self, member: Host, order: Order) {
-        self.orders.lock().unwrap_or_else(PoisonError::into_inner).push((member, order));
+    fn order(&self, order: impl FnOnce(&mut Stage) -> anyhow::Result<()> + Send + 'static) {
+        self.orders.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(order));
+    }
+
+    /// Runs `work` on the stage after the next step, and returns its result.
+    pub(super) async fn on_stage<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Stage) -> anyhow::Result<T> + Send + 'static,
+    ) -> anyhow::Result<T> {
+        let (sender, result) = oneshot::channel();
+        self.order(move |stage| {
+            // The script may have stopped waiting.
+            drop(sender.send(work(stage)));
+            Ok(())
+        });
+        result.await.context("the simulation has ended")?
     }
 
     /// Both directions between these members and all others.
@@ -65,22 +69,22 @@ impl Machines for Simulated {
     }
 
     fn prepare_join(&self, member: usize, address: usize, initial_cluster: &str) {
-        self.order(member, Order::PrepareJoin { address, initial_cluster: initial_cluster.to_owned() });
+        let network = self.network.clone();
+        let initial_cluster = initial_cluster.to_owned();
+        self.order(move |stage| stage.member(member).prepare_join(&network, address, &initial_cluster));
     }
 
     async fn start(&self, member: usize) -> anyhow::Result<()> {
-        self.order(member, Order::Start);
+        self.order(move |stage| stage.start_if_allowed(member));
         Ok(())
     }
 
     async fn stop(&self, member: usize) -> anyhow::Result<bool> {
-        let (sender, was_running) = oneshot::channel();
-        self.order(member, Order::Stop(sender));
-        was_running.await.context("the simulation has ended")
+        self.on_stage(move |stage| Ok(stage.stop(member))).await
     }
 
     async fn wipe(&self, member: usize) -> anyhow::Result<()> {
-        self.order(member, Order::Wipe);
+        self.order(move |stage| stage.member(member).wipe());
         Ok(())
     }
 

@@ -142,10 +142,7 @@ impl Member {
             tell.send_if_modified(|known| known.is_none() && known.replace(reason).is_none());
             halt.cancel();
         });
-        let seams = self.seams(&network, &plug, {
-            let tell = Arc::clone(&tell);
-            Arc::new(move |reason| tell(reason))
-        });
+        let seams = self.seams(&network, &plug, tell.clone());
         self.shutdown = CancellationToken::new();
         let (config, shutdown) = (self.config.clone(), self.shutdown.clone());
         drop(runtime.spawn(async move {

@@ -24,10 +24,10 @@ use super::schedule::{Blow, Strike, draw};
 use super::stage::Stage;
 use super::{ASK_WITHIN, STATUS_WITHIN, scripted, strike};
 use crate::fault::Spec;
-use crate::history::{Event, HashKv, Header, Limits, MemberStep, Phase, Range, Request, SCHEMA, SIMULATION};
+use crate::history::{Event, HashKv, Header, Limits, Phase, Range, Request, SCHEMA, SIMULATION};
 use crate::operate::{Epoch, epochs};
 use crate::record::Recorder;
-use crate::run::{Ran, judge_history};
+use crate::run::{Ran, converge_on, judge_history};
 use crate::traffic::etcd::{Crowd, Kind, Scribes, Session, Standing, Traffic};
 
 /// Steps of a run that is not told otherwise.
@@ -289,7 +289,8 @@ fn end(stage: &mut Stage, mut scribes: Scribes) -> anyhow::Result<Vec<String>> {
     let (recorder, seats) = (Arc::clone(&stage.recorder), stage.seats());
     let within = Duration::from_secs(20);
     let ended = stage.until_done(END_STEPS_MAX, async move {
-        let revision = converge(&clients, &recorder, within).await;
+        let ask = || join_all(clients.iter().map(|(number, client)| async { (*number, client.status().await.ok()) }));
+        let revision = converge_on(&recorder, within, LOOK_EVERY, ask).await;
         let mut session = Session::open(&recorder, &seats, 0, false, ASK_WITHIN)?;
         let everything = Range { key: "\0".to_owned(), end: Some("\0".to_owned()), ..Range::default() };
         let read = session.ask(Request::Range(everything)).await.ok().is_some();
@@ -316,28 +317,6 @@ fn end(stage: &mut Stage, mut scribes: Scribes) -> anyhow::Result<Vec<String>> {
     Ok(doubts)
 }
 
-/// Waits until all members have applied the same, and records how far each is; the highest revision.
-async fn converge(clients: &[(u64, Client)], recorder: &Recorder, within: Duration) -> i64 {
-    let until = tokio::time::Instant::now() + within;
-    loop {
-        let statuses = join_all(clients.iter().map(|(_, client)| client.status())).await;
-        let (mut applied, mut revisions) = (Vec::new(), Vec::new());
-        for ((number, _), status) in clients.iter().zip(&statuses) {
-            let Ok(status) = status else { continue };
-            let revision = status.header.as_ref().map_or(0, |header| header.revision);
-            applied.push(status.raft_applied_index);
-            revisions.push(revision);
-            let step = MemberStep::Status { applied: status.raft_applied_index, revision, term: status.raft_term };
-            recorder.member(*number, step);
-        }
-        let same = applied.len() == clients.len() && applied.iter().min() == applied.iter().max();
-        if same || tokio::time::Instant::now() > until {
-            return revisions.into_iter().max().unwrap_or(0);
-        }
-        sleep(LOOK_EVERY).await;
-    }
-}
-
 /// Looks who leads and how far each member is, until it is dropped.
 async fn look(clients: Vec<(Standing, Client)>, recorder: Arc<Recorder>, leader: Arc<AtomicUsize>) {
     let mut leading = (0, 0);
@@ -346,15 +325,11 @@ async fn look(clients: Vec<(Standing, Client)>, recorder: Arc<Recorder>, leader:
         let statuses = join_all(running.iter().map(|(_, (_, client))| client.status())).await;
         for ((number, _), status) in running.into_iter().zip(statuses) {
             let Ok(status) = status else { continue };
-            let header = status.header.unwrap_or_default();
             if look.is_multiple_of(STATUS_EVERY) {
-                let (applied, term) = (status.raft_applied_index, status.raft_term);
-                recorder.member(number, MemberStep::Status { applied, revision: header.revision, term });
+                recorder.status(number, &status);
             }
-            if status.leader == header.member_id && (status.raft_term, number) > leading {
-                leading = (status.raft_term, number);
+            if recorder.new_leader(number, &status, &mut leading) {
                 leader.store(number as usize - 1, Ordering::Relaxed);
-                recorder.member(number, MemberStep::Leader { term: status.raft_term });
             }
         }
         sleep(LOOK_EVERY).await;

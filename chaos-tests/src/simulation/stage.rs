@@ -9,11 +9,10 @@ use fairlead_etcd_client::{Channel, Client, ConnectOptions, Options};
 use fairlead_store::base::config::Config;
 
 use super::call::Caller;
-use super::machines::{Order, Simulated};
+use super::machines::Simulated;
 use super::member::{End, Member, client_url, members};
 use super::network::Host;
 use super::world::World;
-use crate::fault::MemberFlags;
 use crate::history::{Event, Member as MemberEvent, MemberStep, Panic};
 use crate::operate::{Operator, Restore};
 use crate::record::Recorder;
@@ -114,11 +113,6 @@ impl Stage {
         self.members.iter().map(|looked| looked.member.election_ms()).collect()
     }
 
-    /// Sets the flags of a member's later starts.
-    pub(super) fn set_flags(&mut self, host: Host, flags: MemberFlags) {
-        self.members[host].member.set_flags(flags);
-    }
-
     fn clients(&self) -> Host {
         self.members.len()
     }
@@ -156,7 +150,7 @@ impl Stage {
     /// Takes a step, and looks after members that have ended.
     pub(super) fn step(&mut self) -> anyhow::Result<()> {
         self.world.step();
-        self.machines.take_orders().into_iter().try_for_each(|(host, order)| self.carry_out(host, order))?;
+        self.machines.take_orders().into_iter().try_for_each(|order| order(self))?;
         for host in 0..self.count() {
             if let Some(reason) = self.members[host].member.has_ended() {
                 self.has_ended(host, reason)?;
@@ -191,28 +185,20 @@ impl Stage {
         Ok(runtime.block_on(doing)?)
     }
 
-    fn carry_out(&mut self, host: Host, order: Order) -> anyhow::Result<()> {
-        let looked = &mut self.members[host];
-        let has_power = looked.member.has_power();
-        match order {
-            Order::PrepareJoin { address, initial_cluster } => {
-                looked.member.prepare_join(&self.world.network, address, &initial_cluster)?;
-            }
-            Order::Start if looked.down == 0 && !has_power && looked.unexpected_ends < UNEXPECTED_ENDS_MAX => {
-                self.start(host)?;
-            }
-            Order::Start => {}
-            Order::Stop(was_running) => {
-                self.end(host, End::Kill, "killed");
-                // After a power cut its calls would hang for good.
-                self.world.power_off(host, false);
-                // The script may have timed out.
-                was_running.send(has_power).ok();
-            }
-            Order::Run(work) => work(self),
-            Order::Wipe => looked.member.wipe()?,
-        }
-        Ok(())
+    /// Starts a member, unless it runs, a fault wants it down, or it has ended too often.
+    pub(super) fn start_if_allowed(&mut self, host: Host) -> anyhow::Result<()> {
+        let Looked { member, down, unexpected_ends, .. } = &self.members[host];
+        let is_allowed = *down == 0 && !member.has_power() && *unexpected_ends < UNEXPECTED_ENDS_MAX;
+        if is_allowed { self.start(host) } else { Ok(()) }
+    }
+
+    /// Kills a member for a script, and returns whether it was running.
+    pub(super) fn stop(&mut self, host: Host) -> bool {
+        let had_power = self.member(host).has_power();
+        self.end(host, End::Kill, "killed");
+        // After a power cut its calls would hang for good.
+        self.world.power_off(host, false);
+        had_power
     }
 
     fn has_ended(&mut self, host: Host, reason: String) -> anyhow::Result<()> {
@@ -241,7 +227,7 @@ impl Stage {
 
     fn start_unless_down(&mut self, host: Host) -> anyhow::Result<()> {
         if self.standing(host).should_run() && !self.members[host].is_taken_down {
-            self.carry_out(host, Order::Start)
+            self.start_if_allowed(host)
         } else {
             Ok(())
         }

@@ -34,7 +34,7 @@ pub(super) struct InForce {
 
 /// Records what is planned.
 pub(super) fn plan(stage: &Stage, strike: &Strike) {
-    let figures = Figures::from([("for_ms".to_owned(), i64::try_from(strike.for_ms).unwrap_or(i64::MAX))]);
+    let figures = figures([("for_ms", strike.for_ms)]);
     let step = FaultStep::Planned { kind: strike.blow.kind().to_owned(), members: Vec::new(), figures };
     stage.record(&Event::Fault(Fault { id: strike.number, step }));
 }
@@ -80,6 +80,8 @@ impl InForce {
         let mut others: Vec<Host> = (0..count).filter(|other| *other != host).collect();
         // Faults that need one peer take the first.
         others.sort_by_key(|other| !stage.standing(*other).is_voter());
+        // The link from it to another, and the one back.
+        let both = |other: Host| [(host, other), (other, host)];
         match self.strike.blow {
             Blow::Kill => self.keep_down(stage, &[host], End::Kill),
             Blow::PowerCut => self.keep_down(stage, &[host], End::Power),
@@ -94,35 +96,19 @@ impl InForce {
                     self.down.push(host);
                 }
             }
-            Blow::Partition | Blow::Lag => {
-                let both = |other: Host| [(host, other), (other, host)];
-                self.links = others.into_iter().flat_map(both).collect();
-                self.cut(stage);
-            }
-            Blow::Deaf => {
-                self.links = others.into_iter().map(|other| (other, host)).collect();
-                self.cut(stage);
-            }
-            Blow::Mute => {
-                self.links = others.into_iter().map(|other| (host, other)).collect();
-                self.cut(stage);
-            }
-            Blow::HalfPartition => {
-                self.links = vec![(host, others[0]), (others[0], host)];
-                self.cut(stage);
-            }
+            Blow::Partition | Blow::Lag => self.cut(stage, others.into_iter().flat_map(both)),
+            Blow::Deaf => self.cut(stage, others.into_iter().map(|other| (other, host))),
+            Blow::Mute => self.cut(stage, others.into_iter().map(|other| (host, other))),
+            Blow::HalfPartition => self.cut(stage, both(others[0])),
             Blow::Delay { ms } => {
-                self.links = others.into_iter().flat_map(|other| [(host, other), (other, host)]).collect();
+                self.links = others.into_iter().flat_map(both).collect();
                 self.links.iter().for_each(|(from, to)| stage.world.network.slow(*from, *to, ms * 1_000));
             }
             Blow::Flags(flags) => {
                 self.keep_down(stage, &[host], End::Kill);
-                stage.set_flags(host, flags);
+                stage.member(host).set_flags(flags);
             }
-            Blow::LateLink { inbound } => {
-                self.links = vec![if inbound { (others[0], host) } else { (host, others[0]) }];
-                self.cut(stage);
-            }
+            Blow::LateLink { inbound } => self.cut(stage, [both(others[0])[usize::from(inbound)]]),
             Blow::RoundTrip { ms, idle } => {
                 let pairs = (0..count).flat_map(|from| (0..count).map(move |to| (from, to)));
                 self.links = pairs.filter(|(from, to)| from != to).collect();
@@ -138,7 +124,7 @@ impl InForce {
             Blow::Reset => {
                 let calls = (0..=count).filter(|other| *other != host);
                 let calls: u64 = calls.map(|other| stage.world.network.reset(host, other)).sum();
-                self.figure("calls", calls);
+                self.figures = figures([("calls", calls)]);
             }
             Blow::Transfer => {
                 let (to, ways) = (host, (0..count).map(|host| stage.client(host, super::ASK_WITHIN)));
@@ -166,12 +152,9 @@ impl InForce {
         self.down = hosts.to_vec();
     }
 
-    fn cut(&self, stage: &Stage) {
+    fn cut(&mut self, stage: &Stage, links: impl IntoIterator<Item = (Host, Host)>) {
+        self.links = links.into_iter().collect();
         self.links.iter().for_each(|(from, to)| stage.world.network.cut(*from, *to));
-    }
-
-    fn figure(&mut self, name: &str, value: u64) {
-        self.figures.insert(name.to_owned(), i64::try_from(value).unwrap_or(i64::MAX));
     }
 
     /// Undoes it.
@@ -186,7 +169,7 @@ impl InForce {
             }
             Blow::Partition | Blow::Lag | Blow::Deaf | Blow::Mute | Blow::HalfPartition => {
                 let held: u64 = self.links.iter().map(|(from, to)| stage.world.network.heal(*from, *to)).sum();
-                self.figure("parcels_held", held);
+                self.figures = figures([("parcels_held", held)]);
             }
             Blow::Delay { ms } => {
                 self.links.iter().for_each(|(from, to)| stage.world.network.hasten(*from, *to, ms * 1_000));
@@ -194,7 +177,7 @@ impl InForce {
             Blow::LateLink { .. } => {
                 let release = |(from, to): &(Host, Host)| stage.world.network.heal_paced(*from, *to, RELEASED_APART_US);
                 let held: u64 = self.links.iter().map(release).sum();
-                self.figure("parcels_held", held);
+                self.figures = figures([("parcels_held", held)]);
             }
             Blow::RoundTrip { ms, .. } => {
                 self.probes = None;
@@ -204,7 +187,7 @@ impl InForce {
                 self.figures = self.script.take().map(Scripted::stop).unwrap_or_default()
             }
             Blow::Pause | Blow::ClockStop => stage.world.release(self.host),
-            Blow::Transfer => self.figure("taken", u64::from(self.taken.load(Ordering::Relaxed))),
+            Blow::Transfer => self.figures = figures([("taken", u64::from(self.taken.load(Ordering::Relaxed)))]),
             Blow::Kill | Blow::PowerCut | Blow::PowerCutOfAll | Blow::Reset | Blow::Flags(_) => {}
         }
         // What a simulation does is done: a witness has nothing to find out. A transfer is a wish, and its figure says what came of it.

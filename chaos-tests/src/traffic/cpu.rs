@@ -24,27 +24,23 @@ fn stat_seconds(stat: &str) -> Option<f64> {
     Some((ticks()? + ticks()?) / TICKS_PER_SECOND)
 }
 
-/// Resident memory of a process, in bytes.
+/// A size in `/proc/PID/status`, in bytes: `VmRSS` is the resident memory, and `VmHWM` its peak.
 ///
 /// # Errors
-/// When there is no such process.
-pub fn resident_bytes(pid: u32) -> io::Result<u64> {
-    status_bytes(pid, "VmRSS")
+/// When there is no such process or field.
+pub fn status_bytes(pid: u32, field: &str) -> io::Result<u64> {
+    let kib = status_field(pid, field)?.trim_end_matches(" kB").parse::<u64>();
+    kib.map(|kib| kib * 1024).map_err(io::Error::other)
 }
 
-/// The most resident memory that a process has had, in bytes.
+/// A field of `/proc/PID/status`.
 ///
 /// # Errors
-/// When there is no such process.
-pub fn peak_resident_bytes(pid: u32) -> io::Result<u64> {
-    status_bytes(pid, "VmHWM")
-}
-
-fn status_bytes(pid: u32, field: &str) -> io::Result<u64> {
+/// When there is no such process or field.
+pub fn status_field(pid: u32, field: &str) -> io::Result<String> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
-    let kib = line.and_then(|line| line.trim().trim_end_matches(" kB").parse::<u64>().ok());
-    kib.map(|kib| kib * 1024).ok_or_else(|| io::Error::other(format!("/proc/{pid}/status has no {field}")))
+    let value = status.lines().find_map(|line| Some(line.strip_prefix(field)?.strip_prefix(':')?.trim().to_owned()));
+    value.ok_or_else(|| io::Error::other(format!("/proc/{pid}/status has no {field}")))
 }
 
 /// Bytes that a process has caused to be written to storage so far.
@@ -75,7 +71,7 @@ mod tests {
     #[test]
     fn this_process_has_memory_and_uses_time() {
         let pid = std::process::id();
-        assert!(super::resident_bytes(pid).expect("we run") > 100_000);
+        assert!(super::status_bytes(pid, "VmRSS").expect("we run") > 100_000);
         let before = super::seconds(pid).expect("we run");
         let mut n = 0u64;
         while super::seconds(pid).expect("we run") < before + 0.02 {

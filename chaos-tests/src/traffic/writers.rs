@@ -28,16 +28,9 @@ pub struct Acknowledged {
     pub revision: i64,
 }
 
-#[derive(Default)]
-struct Record {
-    successes: Vec<Instant>,
-    acknowledged: Vec<Acknowledged>,
-    failed: u64,
-}
-
 /// Running writers.
 pub struct Writers {
-    record: Arc<Mutex<Record>>,
+    record: Arc<Mutex<Seen>>,
     stop: CancellationToken,
     tasks: JoinSet<()>,
 }
@@ -48,7 +41,7 @@ impl Writers {
     /// # Errors
     /// When an endpoint is no URL.
     pub fn start(prefix: &str, count: usize, endpoints: &[String]) -> anyhow::Result<Writers> {
-        let record = Arc::new(Mutex::new(Record::default()));
+        let record = Arc::new(Mutex::new(Seen::default()));
         let stop = CancellationToken::new();
         let mut tasks = JoinSet::new();
         for writer in 0..count {
@@ -79,13 +72,12 @@ impl Writers {
     pub async fn stop(mut self) -> Seen {
         self.stop.cancel();
         while self.tasks.join_next().await.is_some() {}
-        let record = std::mem::take(&mut *self.record.lock().expect("no writer panics"));
-        Seen { successes: record.successes, acknowledged: record.acknowledged, failed: record.failed }
+        std::mem::take(&mut *self.record.lock().expect("no writer panics"))
     }
 }
 
 /// What writers saw.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Seen {
     successes: Vec<Instant>,
     /// In no order.
@@ -103,14 +95,9 @@ impl Seen {
         at.sort_unstable();
         at.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
     }
-
-    /// How long after `from` the first success came.
-    pub fn first_after(&self, from: Instant) -> Option<Duration> {
-        self.successes.iter().filter(|at| **at >= from).min().map(|at| *at - from)
-    }
 }
 
-async fn write(prefix: String, first: usize, channels: Vec<Channel>, record: Arc<Mutex<Record>>) {
+async fn write(prefix: String, first: usize, channels: Vec<Channel>, record: Arc<Mutex<Seen>>) {
     let mut member = first;
     for number in 0u64.. {
         let key = format!("{prefix}/{number:09}");
@@ -142,6 +129,5 @@ mod tests {
         assert_eq!(seen.longest_gap(start, at(500)), Duration::from_millis(300));
         assert_eq!(seen.longest_gap(start, at(2000)), Duration::from_millis(1550));
         assert_eq!(seen.longest_gap(at(120), at(160)), Duration::from_millis(30));
-        assert_eq!(seen.first_after(at(200)), Some(Duration::from_millis(250)));
     }
 }

@@ -6,13 +6,13 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context as _;
 use fairlead_apiserver::config::{Config, Request};
 use fairlead_apiserver::process::{Process, check_overrides};
 use fairlead_store_cli::help::wrap;
+use tokio_util::sync::CancellationToken;
 
+use super::component;
 use super::process::{exit_code, logging, print, raise_open_files_limit, runtime};
-use crate::shutdown::Shutdown;
 use crate::telemetry;
 
 /// What may take longer than the requests that are under way at the end.
@@ -37,19 +37,15 @@ fn serve(config: Config) -> anyhow::Result<u8> {
     }
     let runtime = runtime("apiserver")?;
     let longest = config.serving.shutdown_delay + config.limits.request_timeout + SHUTDOWN_SLACK;
-    let shutdown = Shutdown::listen(longest).context("cannot listen for signals")?;
-    let result = runtime.block_on(async {
-        let Some(checked) = shutdown.token().run_until_cancelled(check_overrides(&config)).await else {
-            return Ok(());
-        };
-        checked?;
-        let process = Process::build(config)?;
-        process.run(shutdown.token()).await;
-        Ok::<_, anyhow::Error>(())
-    });
-    if let Err(error) = &result {
-        tracing::error!(error = format!("{error:#}"), "the apiserver exited with an error");
-    }
-    runtime.shutdown_background();
-    result.map(|()| shutdown.exit_status())
+    component::run_until_signal(runtime, longest, async |stop| {
+        let result = build_and_run(config, stop).await;
+        result.inspect_err(|error| tracing::error!(error = format!("{error:#}"), "the apiserver exited with an error"))
+    })
+}
+
+async fn build_and_run(config: Config, stop: CancellationToken) -> anyhow::Result<()> {
+    let Some(checked) = stop.run_until_cancelled(check_overrides(&config)).await else { return Ok(()) };
+    checked?;
+    Process::build(config)?.run(stop).await;
+    Ok(())
 }

@@ -85,14 +85,11 @@ fn cluster(args: &Args, has_store: bool) -> anyhow::Result<Option<Cluster>> {
 }
 
 pub(super) fn of_kubeconfig(path: &Path) -> anyhow::Result<Cluster> {
-    let mut flags = Flags::default();
-    flags.kubeconfig = Some(path.to_owned());
-    Ok(Cluster::of_flags(&flags)?)
+    Ok(Cluster::of_flags(&Flags { kubeconfig: Some(path.to_owned()), ..Flags::default() })?)
 }
 
 pub(super) fn settings(cluster: Option<Cluster>, store: Option<Access>) -> anyhow::Result<Settings> {
-    let mut settings = Settings::default();
-    settings.cluster = cluster;
+    let mut settings = Settings { cluster, ..Settings::default() };
     if let Some(access) = store {
         // Reports an invalid URL now.
         access.client(&access.urls())?;

@@ -6,7 +6,6 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context as _;
 use fairlead_assembly::Component;
 use fairlead_launcher::{
     AdminCommand, AgentOptions, ComponentsOptions, Error, ServerOptions, Supervised, run_admin, run_agent, run_server,
@@ -14,8 +13,8 @@ use fairlead_launcher::{
 };
 use tokio_util::sync::CancellationToken;
 
+use super::component;
 use super::process::{exit_code, logging, runtime};
-use crate::shutdown::Shutdown;
 use crate::systemd::notify_ready;
 use crate::telemetry;
 
@@ -25,7 +24,7 @@ const SHUTDOWN_WITHIN: Duration = Duration::from_secs(45);
 const OOM_SCORE_ADJ: &str = "-997";
 
 pub(crate) fn with_config_file(arguments: Vec<OsString>) -> Result<Vec<OsString>, Error> {
-    fairlead_launcher::with_checked_config_file(arguments, |component, flags| {
+    fairlead_launcher::with_config_file(arguments, |component, flags| {
         let error: anyhow::Error = match component {
             Component::Store => return crate::store::flag_error(flags),
             Component::Apiserver => fairlead_apiserver::config::Config::parse(flags).err()?.into(),
@@ -70,8 +69,7 @@ fn lower_oom_score() -> std::io::Result<()> {
 }
 
 fn launch(run: impl AsyncFnOnce(&CancellationToken) -> Result<(), Error>) -> anyhow::Result<u8> {
-    telemetry::start(&logging(0, false))?;
-    telemetry::abort_on_panic(|| false);
+    component::start_logging(0, false, &[])?;
     if let Err(error) = lower_oom_score() {
         tracing::info!(%error, "cannot protect the components from the OOM killer");
     }
@@ -80,10 +78,6 @@ fn launch(run: impl AsyncFnOnce(&CancellationToken) -> Result<(), Error>) -> any
         tracing::warn!(%error, "cannot turn transparent huge pages off");
     }
     // The launcher must start its children from the main thread.
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
-    let shutdown = Shutdown::listen(SHUTDOWN_WITHIN).context("cannot listen for signals")?;
-    let result = runtime.block_on(run(&shutdown.token()));
-    runtime.shutdown_background();
-    Ok(result.map(|()| 0)?)
+    let runtime = component::local_runtime()?;
+    component::run_until_signal(runtime, SHUTDOWN_WITHIN, async |stop| run(&stop).await).map(|_| 0)
 }

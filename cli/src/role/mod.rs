@@ -6,6 +6,7 @@ pub(crate) mod bench;
 mod bench_cluster;
 pub(crate) mod chaos;
 pub(crate) mod cloud;
+mod component;
 pub(crate) mod controllers;
 pub(crate) mod dashboard;
 pub(crate) mod demo;

@@ -12,8 +12,8 @@ use fairlead_nodeagent::{Agent, Config, Request, parse, usage};
 use fairlead_runtime::shim_main;
 use fairlead_store_cli::help::wrap;
 
+use super::component;
 use super::process::{exit_code, logging, print, raise_open_files_limit, runtime};
-use crate::shutdown::Shutdown;
 use crate::telemetry::{self, LogOutput, Rotation};
 
 const SHUTDOWN_WITHIN: Duration = Duration::from_secs(15);
@@ -38,7 +38,7 @@ pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     }
     let ended = match parse(args) {
         Ok(Request::Help) => return print(&wrap(&usage())),
-        Ok(Request::Version) => return print(&format!("Fairlead {}\n", env!("CARGO_PKG_VERSION"))),
+        Ok(Request::Version) => return component::print_version(),
         Ok(Request::Run(config, notices)) => serve(*config, &notices),
         Err(invalid) => Err(invalid.into()),
     };
@@ -46,25 +46,18 @@ pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 }
 
 fn serve(config: Config, notices: &[String]) -> anyhow::Result<u8> {
-    telemetry::start(&logging(config.verbosity, config.logs_json))?;
-    telemetry::abort_on_panic(|| false);
-    notices.iter().for_each(|notice| tracing::warn!("{notice}"));
+    component::start_logging(config.verbosity, config.logs_json, notices)?;
     if let Err(error) = raise_open_files_limit() {
         tracing::warn!(%error, "cannot raise the limit on open files");
     }
     if let Err(error) = std::fs::write("/proc/self/oom_score_adj", config.oom_score_adj.to_string()) {
         tracing::info!(%error, "cannot apply oomScoreAdj to this process");
     }
-    let runtime = runtime("nodeagent")?;
-    let shutdown = Shutdown::listen(SHUTDOWN_WITHIN).context("cannot listen for signals")?;
-    let result = runtime.block_on(async {
+    component::run_until_signal(runtime("nodeagent")?, SHUTDOWN_WITHIN, async |stop| {
         let agent = Agent::build(config).await?;
         crate::systemd::notify_ready().await;
-        agent.run(shutdown.token()).await
-    });
-    runtime.shutdown_background();
-    result?;
-    Ok(shutdown.exit_status())
+        agent.run(stop).await
+    })
 }
 
 /// The process that an agent starts for DNS, ingress and the IPIP relay. It inherits the agent's limits and OOM score.
@@ -81,9 +74,5 @@ fn data_plane(spec: &str) -> anyhow::Result<u8> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder.worker_threads(DATA_PLANE_THREADS).thread_name("dataplane").enable_all();
     let runtime = builder.build().context("cannot start the runtime")?;
-    let shutdown = Shutdown::listen(SHUTDOWN_WITHIN).context("cannot listen for signals")?;
-    let result = runtime.block_on(data_plane::run(&spec, log_error, shutdown.token()));
-    runtime.shutdown_background();
-    result?;
-    Ok(shutdown.exit_status())
+    component::run_until_signal(runtime, SHUTDOWN_WITHIN, async |stop| data_plane::run(&spec, log_error, stop).await)
 }

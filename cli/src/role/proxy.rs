@@ -7,13 +7,11 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context as _;
 use fairlead_proxy::command::{self, Request, Settings};
 use fairlead_store_cli::help::wrap;
 
-use super::process::{exit_code, logging, print, runtime};
-use crate::shutdown::Shutdown;
-use crate::telemetry;
+use super::component;
+use super::process::{exit_code, print, runtime};
 
 const SHUTDOWN_WITHIN: Duration = Duration::from_secs(10);
 
@@ -21,10 +19,8 @@ const SHUTDOWN_WITHIN: Duration = Duration::from_secs(10);
 pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let ended = match command::parse(args) {
         Ok(Request::Help) => return print(&wrap(&command::usage())),
-        Ok(Request::Version) => return print(&format!("Fairlead {}\n", env!("CARGO_PKG_VERSION"))),
-        Ok(Request::WriteConfig(path, text)) => {
-            std::fs::write(&path, text).map(|()| 0).with_context(|| format!("cannot write {}", path.display()))
-        }
+        Ok(Request::Version) => return component::print_version(),
+        Ok(Request::WriteConfig(path, text)) => component::write_config(&path, text),
         Ok(Request::Run(settings, notices)) => serve(*settings, &notices),
         Err(invalid) => Err(invalid.into()),
     };
@@ -32,13 +28,6 @@ pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 }
 
 fn serve(settings: Settings, notices: &[String]) -> anyhow::Result<u8> {
-    telemetry::start(&logging(settings.verbosity, settings.logs_json))?;
-    telemetry::abort_on_panic(|| false);
-    notices.iter().for_each(|notice| tracing::warn!("{notice}"));
-    let runtime = runtime("proxy")?;
-    let shutdown = Shutdown::listen(SHUTDOWN_WITHIN).context("cannot listen for signals")?;
-    let result = runtime.block_on(command::run(settings, shutdown.token()));
-    runtime.shutdown_background();
-    result?;
-    Ok(shutdown.exit_status())
+    component::start_logging(settings.verbosity, settings.logs_json, notices)?;
+    component::run_until_signal(runtime("proxy")?, SHUTDOWN_WITHIN, async |stop| command::run(settings, stop).await)
 }

@@ -50,3 +50,15 @@ pub(super) fn run(name: &'static str, command: impl Future<Output = anyhow::Resu
         ExitCode::from(2)
     })
 }
+
+/// A line for each row, with `gap` spaces between the columns. No cell is padded beyond `width_max`.
+pub(super) fn aligned(rows: &[Vec<String>], gap: usize, width_max: usize) -> impl Iterator<Item = String> {
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0).min(width_max);
+    let widths: Vec<usize> = (0..rows[0].len()).map(width).collect();
+    rows.iter().map(move |row| {
+        let pad = |(cell, width): (&String, &usize)| {
+            cell.clone() + &" ".repeat(width.saturating_sub(cell.chars().count()) + gap)
+        };
+        row.iter().zip(&widths).map(pad).collect::<String>().trim_end().to_owned()
+    })
+}

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use fairlead_explain::trace::Trace;
-use fairlead_inspect::trace::{self, Exporter, Mark};
+use fairlead_inspect::trace::{self, Mark};
 use fairlead_inspect::{Flags, Session};
+use fairlead_otlp::Exporter;
 
 use super::report::{self, Output};
 

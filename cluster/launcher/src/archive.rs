@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fairlead_assembly::Component;
-use fairlead_pki::files::{self, PRIVATE};
+use fairlead_files::PRIVATE;
+use fairlead_pki::files;
 
 use crate::error::{Error, Result};
 use crate::manifests::read_limited;

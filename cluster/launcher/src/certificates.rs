@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fairlead_client::rest::Kubeconfig;
-use fairlead_pki::files::{self, PRIVATE, PUBLIC};
+use fairlead_files::PRIVATE;
+use fairlead_pki::files::{self, PUBLIC};
 use fairlead_pki::{Credentials, MEMBER_NAME, Pair, Subject, generate_key, kubeconfig, unix_time};
 use fairlead_tls::{Certificate, IssuingKey};
 use ipnet::IpNet;

@@ -75,7 +75,7 @@ pub(crate) fn check_flags(options: &ServerOptions) -> Result<()> {
 /// If the file cannot be written.
 pub fn write_encryption_config(path: &Path, is_hub: bool) -> Result<()> {
     path.parent().map(files::create_directory).transpose()?;
-    Ok(files::replace(path, &Encryption::generate()?.config(is_hub), files::PRIVATE)?)
+    Ok(files::replace(path, &Encryption::generate()?.config(is_hub), fairlead_files::PRIVATE)?)
 }
 
 fn name(number: usize) -> String {

@@ -1,7 +1,8 @@
 //! The tokens and the encryption keys in a server's data directory. They repeat a part of `cluster.json`, so after that was replaced by
 //! an outdated copy they are the last ones. A file is overwritten only if `cluster.json` has its secret, or has revoked it.
 
-use fairlead_pki::files::{self, PRIVATE};
+use fairlead_files::PRIVATE;
+use fairlead_pki::files;
 
 use crate::encryption;
 use crate::error::Result;

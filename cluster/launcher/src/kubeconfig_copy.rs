@@ -7,7 +7,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use fairlead_pki::files::{self, PRIVATE};
+use fairlead_files::PRIVATE;
+use fairlead_pki::files;
 use rustix::fs::{Mode, OFlags};
 
 use crate::certificates::unedited;

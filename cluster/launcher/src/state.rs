@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use fairlead_pki::files::{self, PRIVATE};
+use fairlead_files::PRIVATE;
+use fairlead_pki::files;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -22,7 +22,6 @@ const RETRY_MILLIS: [u64; 3] = [100, 200, 400];
 
 /// A finished span.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Span {
     /// The trace's id.
     pub trace: u128,
@@ -85,10 +84,6 @@ pub struct Exporter {
     headers: MetadataMap,
     timeout: Duration,
 }
-
-// Part of the released API. Only the channel lacks these, and its state lives in a task of its own.
-impl std::panic::UnwindSafe for Exporter {}
-impl std::panic::RefUnwindSafe for Exporter {}
 
 fn variable(name: &str) -> Option<String> {
     ["TRACES_", ""].iter().find_map(|signal| std::env::var(format!("OTEL_EXPORTER_OTLP_{signal}{name}")).ok())

@@ -25,7 +25,7 @@ impl AccessFlags {
     }
 
     /// Whether `--command-timeout` or its variable is set.
-    pub fn has_command_timeout(&self) -> bool {
+    pub(crate) fn has_command_timeout(&self) -> bool {
         self.flags.has_command_timeout()
     }
 
@@ -50,14 +50,8 @@ impl AccessFlags {
 pub struct Access(Connection);
 
 impl Access {
-    /// `tls` names the files of the CA, the client certificate and its key.
-    pub fn new(endpoints: Vec<String>, tls: Option<[PathBuf; 3]>) -> Access {
-        let (ca, pair) = tls.map(|[ca, certificate, key]| (ca, (certificate, key))).unzip();
-        Access::with_files(endpoints, ca, pair)
-    }
-
-    /// Like [`Access::new`], for a store that needs only a CA, or only a client certificate and its key.
-    pub fn with_files(endpoints: Vec<String>, ca: Option<PathBuf>, pair: Option<(PathBuf, PathBuf)>) -> Access {
+    /// `pair` names the files of the client certificate and its key.
+    pub fn new(endpoints: Vec<String>, ca: Option<PathBuf>, pair: Option<(PathBuf, PathBuf)>) -> Access {
         Access(Connection {
             endpoints,
             ca,

@@ -16,7 +16,6 @@ const TIMELINE: Duration = Duration::from_secs(295);
 
 /// What a process is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Tier {
     /// A member of the store.
     Store,
@@ -40,7 +39,6 @@ pub(crate) struct Process {
 
 /// The demo at one moment.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Snapshot {
     pub(crate) processes: Vec<Process>,
     /// The two ends of each link, and whether it is cut.

@@ -35,7 +35,6 @@ pub use store::Store;
 
 /// What a dashboard shows. Pages whose source is missing explain how to add it.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Settings {
     /// The Kubernetes API.
     pub cluster: Option<Cluster>,

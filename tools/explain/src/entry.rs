@@ -44,7 +44,7 @@ pub fn actor(entry: &Entry) -> String {
 }
 
 /// What is doubtful about the cause that the client sent.
-pub fn doubt(entry: &Entry) -> Option<String> {
+pub(crate) fn doubt(entry: &Entry) -> Option<String> {
     if !entry.cause_error.is_empty() {
         return Some(format!("its Fairlead-Cause header was ignored: {}", entry.cause_error));
     }

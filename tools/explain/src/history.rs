@@ -18,7 +18,6 @@ const BEYOND_LIMIT: &str = "older changes are beyond the limit";
 /// One write.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Change {
     /// The journal's entry.
     pub entry: Entry,
@@ -33,7 +32,6 @@ pub struct Change {
 /// The writes to all objects that have had one name. Its strings are not escaped.
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct History {
     /// Oldest first.
     pub changes: Vec<Change>,

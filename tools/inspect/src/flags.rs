@@ -13,7 +13,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// kubectl's flags for the cluster, the user and the namespace.
 #[derive(Clone, Debug, Default, clap::Args)]
-#[non_exhaustive]
 pub struct Flags {
     /// The kubeconfig file. Default: as for kubectl.
     #[arg(long, value_name = "FILE")]

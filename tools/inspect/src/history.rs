@@ -11,7 +11,6 @@ use crate::{Error, Session, Target, journal};
 
 /// Which changes to read, and how.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Options {
     /// The most changes; 0 for all.
     pub limit: usize,
@@ -32,19 +31,10 @@ impl Options {
     }
 }
 
-/// The latest `limit` changes of an object, which may be gone. Without a journal, the notes name its field managers.
+/// A page of the changes of an object, which may be gone. Without a journal, the notes name its field managers.
 ///
 /// # Errors
 /// If the journal cannot be read, or nothing is known of the object.
-#[fairlead_task::compiled_once]
-pub async fn object(session: &Session, target: &Target, limit: usize, with_diffs: bool) -> Result<History, Error> {
-    page(session, target, &Options { with_diffs, folds: false, ..Options::new(limit) }).await
-}
-
-/// Like [`object`], for any page.
-///
-/// # Errors
-/// As for [`object`].
 #[fairlead_task::compiled_once]
 pub async fn page(session: &Session, target: &Target, options: &Options) -> Result<History, Error> {
     let object = session.client.api(&target.resource).within(&target.namespace).metadata().get(&target.name).await;

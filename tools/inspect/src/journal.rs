@@ -46,33 +46,11 @@ async fn page(session: &Session, query: &Query) -> Result<Option<Page>, Error> {
     }
 }
 
-/// The latest changes in a namespace, or in the cluster if it is empty, without those of Leases and Events.
-///
-/// # Errors
-/// If a request fails.
-#[fairlead_task::compiled_once]
-pub async fn recent(session: &Session, namespace: &str, limit: usize) -> Result<Option<Page>, Error> {
-    let mut query = Query::default();
-    (query.namespace, query.limit) = (namespace.to_owned(), limit as u64);
-    read(session, &query).await
-}
-
 pub(crate) fn query_for(target: &Target) -> Query {
     let mut query = Query::default();
     query.resource = target.resource.group_resource().to_string();
     (query.namespace, query.name) = (target.namespace.clone(), target.name.clone());
     query
-}
-
-/// The latest changes of an object, which may be gone.
-///
-/// # Errors
-/// If a request fails, or the user may not read the object.
-#[fairlead_task::compiled_once]
-pub async fn of_object(session: &Session, target: &Target, limit: usize) -> Result<Option<Page>, Error> {
-    let mut query = query_for(target);
-    query.limit = limit as u64;
-    read(session, &query).await
 }
 
 /// The error for an object without entries.

@@ -14,7 +14,6 @@ const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGrou
 
 /// A resource that the server offers.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct KindInfo {
     /// The resource.
     pub resource: Resource,

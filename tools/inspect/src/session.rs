@@ -1,16 +1,14 @@
 //! A connection to a cluster, and kubectl's ways to name an object.
 
-use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use fairlead_client::rest::{self, Client, ConfigError, Context, Resource};
-use fairlead_explain::text::{shell_word, similar};
+use fairlead_explain::text::similar;
 
 use crate::kinds::{self, KindInfo};
 
 /// An error of a command that reads a cluster. Its text may hold control characters.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The kubeconfig cannot be used.
     #[error(transparent)]
@@ -25,7 +23,6 @@ pub enum Error {
 
 /// One object, which need not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Target {
     /// Its resource.
     pub resource: Resource,
@@ -45,7 +42,6 @@ impl Target {
 
 /// A client, a default namespace and cached discovery. Clones share the cache.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Session {
     /// The client.
     pub client: Client,
@@ -68,17 +64,6 @@ impl Session {
             kubectl: "kubectl".to_owned(),
             kinds: Arc::default(),
         }
-    }
-
-    /// How a printed command must begin to reach the same cluster as the same user.
-    pub fn kubectl(&self) -> &str {
-        &self.kubectl
-    }
-
-    /// Makes printed commands use the current context of this file.
-    #[must_use]
-    pub fn with_kubeconfig(self, path: &Path) -> Session {
-        Session { kubectl: format!("kubectl --kubeconfig {}", shell_word(&crate::flags::absolute(path))), ..self }
     }
 
     /// Every resource in every version, in the server's order of preference. Discovery runs once.

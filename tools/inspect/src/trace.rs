@@ -8,7 +8,7 @@ use fairlead_client::typed::Api;
 use fairlead_explain::entry;
 use fairlead_explain::trace::{Awaited, Trace, origin};
 use fairlead_journal::{Entry, Page, Query, is_routine};
-pub use fairlead_otlp::Exporter;
+use fairlead_otlp::Exporter;
 use fairlead_otlp::Span;
 use fairlead_typed::core_v1::Pod;
 use tokio::time::{Instant, sleep};

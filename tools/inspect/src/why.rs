@@ -9,7 +9,7 @@ use fairlead_journal::{Effect, Entry};
 use fairlead_typed::authorization_v1::{ResourceAttributes, SubjectAccessReview};
 use fairlead_typed::core_v1::{Namespace, Node};
 
-use crate::{Error, Session, Target};
+use crate::{Error, Session, Target, journal};
 
 /// The most queries for one report.
 const QUERIES_MAX: usize = 200;
@@ -140,7 +140,9 @@ async fn read(session: &Session, query: &Query) -> Result<Fact, Error> {
         }
         Query::Deletion { resource, namespace, name } => {
             let target = Target::new(session.resource(resource).await?, namespace, name);
-            let page = crate::journal::of_object(session, &target, 50).await?;
+            let mut query = journal::query_for(&target);
+            query.limit = 50;
+            let page = journal::read(session, &query).await?;
             Ok(Fact::Lines(page.and_then(|page| deleter(&page.entries)).into_iter().collect()))
         }
         Query::UnreachableNodes { node } => Ok(unreachable_nodes(session, node).await),
@@ -158,7 +160,6 @@ async fn read(session: &Session, query: &Query) -> Result<Fact, Error> {
                 review.status().allowed().then(|| review.status().reason().to_owned()).into_iter().collect(),
             ))
         }
-        _ => Err(Error::Invalid(format!("cannot run the query {query:?}"))),
     }
 }
 

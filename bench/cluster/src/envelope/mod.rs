@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use fairlead_assembly::Component;
-use fairlead_bench_common::command::{FAILED, print, save, until_interrupted};
+use fairlead_bench_common::command::{self, print, save};
 use fairlead_bench_common::error::{During as _, Result};
 use fairlead_bench_common::program::{Program, fairlead_path};
 use fairlead_bench_common::sandbox::Sandbox;
@@ -49,10 +49,7 @@ pub struct Args {
 ///
 /// Exit status: 0 every run has finished, 1 one has not, 3 another error, 130 interrupted. A missed target is not a failure.
 pub fn run(args: &Args) -> ExitCode {
-    ExitCode::from(until_interrupted(measure(args)).unwrap_or_else(|error| {
-        eprintln!("fairlead bench envelope: {error}");
-        FAILED
-    }))
+    command::run("envelope", measure(args))
 }
 
 /// The programs in the order of [`COMPONENTS`].

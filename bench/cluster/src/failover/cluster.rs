@@ -48,7 +48,6 @@ impl<'a> Members<'a> {
             .peer_url(&self.peer_urls[member])
             .initial_cluster(&cluster.join(","))
             .strings();
-        let flags: Vec<_> = flags.iter().map(String::as_str).collect();
         self.sandbox.start(NAMES[member], self.program, &flags, Stop::Kill).map(drop)
     }
 

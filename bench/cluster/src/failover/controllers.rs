@@ -75,7 +75,7 @@ async fn start(sandbox: &Sandbox, name: &'static str, program: &Program) -> Resu
     let flags = ManagerFlags::default().kubeconfig(Path::new(KUBECONFIG)).without_port().strings();
     // The log of its previous run has the line already.
     sandbox.write(&format!("{name}.log"), "")?;
-    sandbox.start(name, program, &flags.iter().map(String::as_str).collect::<Vec<_>>(), Stop::Kill)?;
+    sandbox.start(name, program, &flags, Stop::Kill)?;
     until(async || Ok(sandbox.log(name).to_lowercase().contains(CANDIDATE_LINE))).await
 }
 

@@ -71,7 +71,7 @@ impl<'a> Machines<'a> {
     /// Starts up to [`SERVERS`] servers and an agent. Returns when the application's pods are ready.
     pub(super) async fn start(sandbox: &'a Sandbox, fairlead: &Path, servers: u8) -> Result<Machines<'a>> {
         sandbox.write("machine.sh", include_str!("machine.sh"))?;
-        sandbox.write("image.tar", image::archive()?)?;
+        image::write(sandbox)?;
         sandbox.write(&format!("{DATA}/manifests/application.yaml"), manifest())?;
         let (cgroup, directory) = (sandbox.cgroup(), sandbox.directory().display());
         sandbox.step("starting the machines");
@@ -81,7 +81,7 @@ impl<'a> Machines<'a> {
             words.extend([
                 fairlead.to_string_lossy().into_owned(),
                 role.to_owned(),
-                format!("--image-archive={directory}/image.tar"),
+                format!("--image-archive={directory}/{}", image::ARCHIVE),
                 format!("--nodeagent-arg=--cgroup-root={cgroup}/{name}"),
                 "--nodeagent-arg=--eviction-hard=memory.available<1Mi".to_owned(),
             ]);
@@ -90,12 +90,7 @@ impl<'a> Machines<'a> {
                 words.push(format!("--server=https://{}:6443", address(1)));
                 words.push(format!("--token-file={directory}/{DATA}/{role}-token"));
             }
-            sandbox.start(
-                name,
-                &Program::plain("bash"),
-                &Vec::from_iter(words.iter().map(String::as_str)),
-                Stop::Kill,
-            )?;
+            sandbox.start(name, &Program::plain("bash"), &words, Stop::Kill)?;
             until(async || Ok(sandbox.log(name).contains(&format!("the {role} is ready")))).await?;
         }
         let admin = connect(&sandbox.directory().join(DATA).join("admin.kubeconfig"))?;

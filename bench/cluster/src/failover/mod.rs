@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use clap::ValueEnum as _;
 use fairlead_assembly::Component;
-use fairlead_bench_common::command::{FAILED, PRECONDITION, print, save, until_interrupted};
+use fairlead_bench_common::command::{FAILED, PRECONDITION, exit_code, print, save, until_interrupted};
 use fairlead_bench_common::control_plane::KUBECONFIG;
 use fairlead_bench_common::error::{During as _, Error, Result, require};
 use fairlead_bench_common::program::{Program, fairlead_path};
@@ -107,10 +107,7 @@ pub fn run(args: &Args) -> ExitCode {
     let result = plan(args)
         .map_err(|error| (PRECONDITION, error))
         .and_then(|(plan, table)| until_interrupted(measure(args, plan, table)).map_err(|error| (FAILED, error)));
-    ExitCode::from(result.unwrap_or_else(|(status, error)| {
-        eprintln!("fairlead bench failover: {error}");
-        status
-    }))
+    exit_code("failover", result)
 }
 
 /// A fault and the programs of its components: ours, then upstream's or why there are none.

@@ -15,10 +15,10 @@ use tonic::Status;
 use super::relay::Relay;
 use super::{Kv, Steps, bulk, client, expect_keys, put};
 use crate::Error;
-use crate::closed_loop::{Window, drive, millis};
+use crate::closed_loop::{Window, drive};
 use crate::connect::kvs;
 use crate::latency::Latencies;
-use crate::sample::{Figure, Sample};
+use crate::sample::Sample;
 use crate::target::Running;
 use crate::values::{Random, value};
 use crate::workload::fill::{VALUE_BYTES, key};
@@ -106,9 +106,7 @@ async fn open_loop(urls: &[String], is_put: bool, window: Window) -> Result<Samp
             latencies.record(took);
         }
     }
-    let sample = Sample { operations: latencies.count(), ..Sample::default() }
-        .with_some(Figure::P50, millis(&latencies, 0.5))
-        .with_some(Figure::P99, millis(&latencies, 0.99));
+    let sample = Sample { operations: latencies.count(), ..Sample::default() }.with_latencies(&latencies);
     Ok(if is_put { past_the_relays(sample, &latencies) } else { sample })
 }
 

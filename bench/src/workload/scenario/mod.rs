@@ -36,7 +36,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use super::Settings;
-use super::fill::TXN_PUTS;
+use super::fill::{TXN_PUTS, scattered_key, whole};
 use crate::Error;
 use crate::closed_loop::{Client, Done, ONE, Seen, drive, millis};
 use crate::connect::{channel, kv};
@@ -44,7 +44,6 @@ use crate::report::Outcome;
 use crate::run::explain;
 use crate::sample::{Figure, Sample};
 use crate::target::{Running, Target};
-use crate::values::Random;
 use bystander::with_bystander;
 pub(super) use mass::Removal;
 
@@ -244,19 +243,8 @@ fn leased_put(key: impl Into<Bytes>, value: Bytes, lease: i64) -> Request {
     Request::RequestPut(pb::PutRequest { key: key.into(), value, lease, ..Default::default() })
 }
 
-/// The key of a set that is created as number `at`. The order is random, and no two numbers have the same key.
-fn scattered_key(set: &str, at: u64) -> String {
-    format!("bench/{set}/{:016x}", Random::new(at).next())
-}
-
 fn delete(key: impl Into<Bytes>) -> Request {
     Request::RequestDeleteRange(pb::DeleteRangeRequest { key: key.into(), ..Default::default() })
-}
-
-/// All keys of a set of [`fill`](super::fill).
-fn whole(set: &str) -> pb::RangeRequest {
-    let (key, range_end) = super::fill::bounds(set);
-    pb::RangeRequest { key, range_end, ..Default::default() }
 }
 
 /// Sends `count` operations in transactions of 100, one after the other. Returns the revision of each operation.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, io};
 
+use fairlead_chaos_tests::traffic::cpu::status_bytes;
 use tokio::time::{Instant, sleep};
 
 use crate::Error;
@@ -62,11 +63,6 @@ pub(super) async fn settle(running: &Running, length: Duration) -> Result<(), Er
 
 /// Each member's `RssAnon` in bytes: resident memory without mapped files.
 pub(super) fn heaps(pids: &[u32]) -> Result<Vec<u64>, Error> {
-    let heap = |pid: &u32| {
-        let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
-        let kib = line.and_then(|line| line.trim().trim_end_matches(" kB").parse::<u64>().ok());
-        kib.map(|kib| kib * 1024).ok_or_else(|| io::Error::other("its status has no RssAnon"))
-    };
+    let heap = |pid: &u32| status_bytes(*pid, "RssAnon");
     pids.iter().map(heap).collect::<io::Result<_>>().map_err(Error::files("the heap of a member"))
 }

@@ -6,6 +6,8 @@
 //! Processes, clients and apiservers are identified by name. A name stays the same across restarts, and a process uses
 //! its name as `client` in its requests. A missing field has its default value, so fields can be added later.
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 mod api;
 mod content;
 mod event;
@@ -30,4 +32,9 @@ pub use object::{
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
+}
+
+/// Locks a mutex, also after a panic of its holder: the history of such a run is still wanted.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -25,14 +25,6 @@ pub fn decode(bytes: &[u8]) -> Result<Object, body::Error> {
     Ok(body::decode(bytes, form, None, Unknown::Ignore)?.object)
 }
 
-/// The summary of a value from the store, written at `revision`.
-///
-/// # Errors
-/// If the value cannot be decoded.
-pub fn digest_stored(value: &[u8], revision: u64) -> Result<history::Object, body::Error> {
-    Ok(history::Object { rv: revision, ..digest(&decode(value)?) })
-}
-
 /// The summary of an object. A custom resource does not name its plural, so its `key.resource` is empty: take the key from
 /// the request or from [`Key::from_store_path`].
 pub fn digest(object: &Object) -> history::Object {
@@ -255,6 +247,10 @@ fn cron_job(cron_job: &CronJob) -> history::CronJob {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn digest_stored(value: &[u8], revision: u64) -> Result<history::Object, body::Error> {
+        Ok(history::Object { rv: revision, ..digest(&decode(value)?) })
+    }
 
     /// The summary, which must be the same from JSON and from protobuf.
     fn stored(json: &str) -> history::Object {

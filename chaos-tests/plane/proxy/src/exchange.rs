@@ -9,7 +9,7 @@ use bytes::Bytes;
 use fairlead_api::body::{self, Form};
 use fairlead_api::status::Status;
 use fairlead_client::rest::{FENCE_HEADER, FENCED_MEDIA_TYPE};
-use fairlead_plane_history::{self as history, Content, Facts, Side, Verb};
+use fairlead_plane_history::{self as history, Content, Facts, Side, Verb, lock};
 use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::combinators::BoxBody;
@@ -26,7 +26,7 @@ use crate::request::RequestInfo;
 use crate::rule::{Action, Candidate};
 use crate::stale::{self, Cached};
 use crate::upstream::Upstream;
-use crate::{locked, watch};
+use crate::watch;
 
 const REQUEST_BYTES_MAX: usize = 8 << 20;
 
@@ -149,24 +149,22 @@ impl Exchange {
     }
 
     async fn deliver(&self, outcome: Outcome, reply: oneshot::Sender<Reply>) {
+        let bare = |code, message| (history::Response { code, message, ..Default::default() }, Content::default());
         let response = match outcome {
             Outcome::Complete(response, record, side) => {
                 self.record(record, side);
                 Ok(full(response))
             }
             Outcome::Failed(error, side) => {
-                self.record(
-                    (history::Response { message: error.to_string(), ..Default::default() }, Content::default()),
-                    side,
-                );
+                self.record(bare(0, error.to_string()), side);
                 Err(error)
             }
             Outcome::StaleWatch(cached, rule) => {
-                self.record((history::Response { code: 200, ..Default::default() }, Content::default()), Side::Client);
+                self.record(bare(200, String::new()), Side::Client);
                 Ok(cached.watch(self, rule))
             }
             Outcome::Watch(response) => {
-                self.record((history::Response { code: 200, ..Default::default() }, Content::default()), Side::Both);
+                self.record(bare(200, String::new()), Side::Both);
                 let (response, pump) = watch::intercept(self, response);
                 drop(reply.send(Ok(response)));
                 return pump.await;
@@ -308,7 +306,7 @@ impl Exchange {
     fn note_lease(&self, response: &history::Response) {
         let (Some(claims), Some(lease)) = (self.claims_lease, &response.object) else { return };
         let route = &self.connection.route;
-        let mut holders = locked(&route.shared.holders);
+        let mut holders = lock(&route.shared.holders);
         let last = holders.entry(lease.name.clone()).or_default();
         // Responses can overtake each other; a holder's renewal is believed in any case, as revisions restart at a restore.
         if lease.rv >= last.0 || claims {

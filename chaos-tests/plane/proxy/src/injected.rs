@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use fairlead_plane_history::lock;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::locked;
 use crate::rule::{Action, Candidate, Rule};
 
 /// A rule in force.
@@ -54,14 +54,14 @@ impl Rules {
             ended: CancellationToken::new(),
             discarded: AtomicBool::new(false),
         });
-        let mut rules = locked(&self.0);
+        let mut rules = lock(&self.0);
         rules.retain(|active| !active.ended.is_cancelled());
         rules.push(active.clone());
         Injected(active)
     }
 
     fn find(&self, wanted: impl Fn(&Active) -> bool) -> Option<Arc<Active>> {
-        locked(&self.0).iter().find(|active| !active.ended.is_cancelled() && wanted(active)).cloned()
+        lock(&self.0).iter().find(|active| !active.ended.is_cancelled() && wanted(active)).cloned()
     }
 
     /// The oldest rule with a `relevant` action that applies. The caller counts the effect once there is one.

@@ -24,10 +24,8 @@ mod upstream;
 mod watch;
 mod webhook;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 pub use content::{content_digest, stored_content};
-pub use digest::{decode, digest, digest_stored};
+pub use digest::{decode, digest};
 #[cfg(any(test, fuzzing))]
 pub use frames::fuzz;
 pub use impostor::fail_grpc_calls;
@@ -35,10 +33,6 @@ pub use injected::Injected;
 pub use proxy::{Listener, Proxy};
 pub use rule::{Action, EventType, Failure, Rule};
 pub use webhook::WEBHOOK;
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 #[cfg(test)]
 mod proxy_test;

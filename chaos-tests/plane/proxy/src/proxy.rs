@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use fairlead_plane_history::{Content, Event, Recorder};
+use fairlead_plane_history::{Content, Event, Recorder, lock};
 use fairlead_tls::client::Identity;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
@@ -14,7 +14,6 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::connection::{self, Tls};
 use crate::injected::{Injected, Rules};
-use crate::locked;
 use crate::rule::Rule;
 
 const CONNECTIONS_MAX: usize = 1_024;
@@ -96,13 +95,13 @@ impl Route {
     }
 
     pub(crate) fn backends(&self) -> Vec<(String, SocketAddr)> {
-        let (names, known) = (locked(&self.current).0.clone(), locked(&self.shared.backends));
+        let (names, known) = (lock(&self.current).0.clone(), lock(&self.shared.backends));
         names.into_iter().filter_map(|name| known.get(&name).map(|address| (name, *address))).collect()
     }
 
     /// A token for a new connection, cancelled when the client is moved.
     pub(crate) fn connection_token(&self) -> CancellationToken {
-        locked(&self.current).1.child_token()
+        lock(&self.current).1.child_token()
     }
 }
 
@@ -134,7 +133,7 @@ impl Proxy {
 
     /// Adds an apiserver, or changes its address for new connections.
     pub fn set_backend(&self, name: &str, address: SocketAddr) {
-        locked(&self.shared.backends).insert(name.to_owned(), address);
+        lock(&self.shared.backends).insert(name.to_owned(), address);
     }
 
     /// Adds the one backend that is a TCP load balancer. Records and rules name a connection through it by the common name in its
@@ -152,7 +151,7 @@ impl Proxy {
         let tls = Tls::new(&listener)?;
         let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address = socket.local_addr()?;
-        let mut routes = locked(&self.routes);
+        let mut routes = lock(&self.routes);
         if routes.contains_key(&listener.client) {
             let message = format!("client {} has a listener already", listener.client);
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, message));
@@ -165,10 +164,10 @@ impl Proxy {
 
     /// Sends a client to other apiservers and closes its connections. Returns how many were open.
     pub fn move_client(&self, client: &str, backends: &[impl AsRef<str>]) -> usize {
-        let Some(route) = locked(&self.routes).get(client).cloned() else { return 0 };
+        let Some(route) = lock(&self.routes).get(client).cloned() else { return 0 };
         let backends = backends.iter().map(|name| name.as_ref().to_owned()).collect();
         let open = CONNECTIONS_MAX - route.connections.available_permits();
-        std::mem::replace(&mut *locked(&route.current), (backends, self.shared.stop.child_token())).1.cancel();
+        std::mem::replace(&mut *lock(&route.current), (backends, self.shared.stop.child_token())).1.cancel();
         open
     }
 
@@ -189,7 +188,7 @@ impl Proxy {
 
     /// The client that last wrote a Lease of this name with a holder; `None` after a release.
     pub fn lease_holder(&self, lease: &str) -> Option<String> {
-        locked(&self.shared.holders).get(lease)?.1.clone()
+        lock(&self.shared.holders).get(lease)?.1.clone()
     }
 
     /// Closes all listeners and connections.

@@ -24,8 +24,6 @@ mod traffic;
 mod trial;
 mod workload;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 pub use builtin::{BUILTINS, Builtin};
 pub use perturbation::Perturbation;
 pub use report::Report;
@@ -55,10 +53,6 @@ impl From<fairlead_plane_run::Error> for Error {
             other => Error::Inconclusive(other.to_string()),
         }
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Whether a resource is written so often, or so irregularly, that it is neither compared nor perturbed.

@@ -1,12 +1,13 @@
 //! The subject's process group, which never outlives this process.
 
 use std::ffi::OsString;
-use std::fs::{File, OpenOptions};
-use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::fs::OpenOptions;
+use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
+use fairlead_chaos_tests::cluster::process::read_end;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 /// Runs the command in `$1`, beside a shell that kills the whole group when its standard input closes.
@@ -51,18 +52,16 @@ impl Drop for Process {
 
 /// The last lines of a log, each indented on a new line.
 pub(crate) fn tail(log: &Path) -> String {
-    let read = || -> io::Result<Vec<u8>> {
-        let (mut file, mut bytes) = (File::open(log)?, Vec::new());
-        file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(TAIL_BYTES)))?;
-        file.take(TAIL_BYTES).read_to_end(&mut bytes).map(|_| bytes)
-    };
-    let text = String::from_utf8_lossy(&read().unwrap_or_default()).replace(|c: char| c.is_control() && c != '\n', " ");
+    let text = read_end(log, TAIL_BYTES).unwrap_or_default().replace(|c: char| c.is_control() && c != '\n', " ");
     let lines: Vec<&str> = text.lines().collect();
     lines[lines.len().saturating_sub(TAIL_LINES)..].iter().map(|line| format!("\n    {line}")).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs::File;
+    use std::io::Read as _;
+
     use super::*;
 
     /// Starts a subject with a child that holds a named pipe open, and returns once all holders are gone.

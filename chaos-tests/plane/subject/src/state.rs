@@ -9,14 +9,14 @@ use std::sync::{Arc, Mutex};
 use fairlead_api::object::Object;
 use fairlead_etcd_client::mvccpb::event::EventType;
 use fairlead_etcd_client::{Client, Update, kv};
-use fairlead_plane_history::Key;
+use fairlead_plane_history::{Key, lock};
 use fairlead_typed::metadata;
 use tokio::time::Instant;
 
 use crate::compare::shown;
 use crate::fields::{self, Fields};
+use crate::is_noise;
 use crate::workload::Ignore;
-use crate::{is_noise, locked};
 
 const CHANGES_MAX: usize = 200_000;
 const EDITS_MAX: usize = 32;
@@ -82,6 +82,7 @@ struct Entry {
     compared: Option<(Key, Fields)>,
 }
 
+#[derive(Default)]
 pub(crate) struct State {
     ignore: Vec<Ignore>,
     entries: BTreeMap<Key, Entry>,
@@ -98,17 +99,7 @@ pub(crate) struct State {
 
 impl State {
     pub(crate) fn new(ignore: &[Ignore]) -> State {
-        State {
-            ignore: ignore.to_vec(),
-            entries: BTreeMap::new(),
-            counts: BTreeMap::new(),
-            changes: Vec::new(),
-            deleted_uids: BTreeSet::new(),
-            uncounted_uids: BTreeSet::new(),
-            last_change: (0, Key::default()),
-            revision: 0,
-            failure: None,
-        }
+        State { ignore: ignore.to_vec(), ..State::default() }
     }
 
     pub(crate) fn objects(&self) -> impl Iterator<Item = &Object> {
@@ -244,9 +235,9 @@ pub(crate) async fn follow(store: Client, state: Arc<Mutex<State>>) {
         let events = match watch.next().await {
             Ok(Update::Events { events, .. }) => events,
             Ok(_) => continue,
-            Err(error) => return locked(&state).failure = Some(format!("cannot watch the store: {error}")),
+            Err(error) => return lock(&state).failure = Some(format!("cannot watch the store: {error}")),
         };
-        let mut state = locked(&state);
+        let mut state = lock(&state);
         for event in &events {
             let Some(stored) = &event.kv else { continue };
             state.revision = stored.mod_revision.unsigned_abs();

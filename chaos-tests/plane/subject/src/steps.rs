@@ -6,12 +6,12 @@ use std::time::Duration;
 use fairlead_api::json;
 use fairlead_client::rest::{self, Api, Client, DeleteOptions, Patch, Resource};
 use fairlead_errors::chain;
-use fairlead_plane_history::{Key, resource_name};
+use fairlead_plane_history::{Key, lock, resource_name};
 use tokio::time::{Instant, sleep};
 
 use crate::state::State;
 use crate::workload::{Condition, Propagation, Selection, Step};
-use crate::{Error, fields, locked};
+use crate::{Error, fields};
 
 const FIELD_MANAGER: &str = "fairlead-chaos";
 /// How long a new CRD may take to appear in discovery.
@@ -101,7 +101,7 @@ impl Steps {
         let names: Vec<String> = match &selection.name {
             Some(name) => vec![name.clone()],
             None => {
-                locked(state).objects().filter(|object| selection.matches(object)).map(|it| it.name().into()).collect()
+                lock(state).objects().filter(|object| selection.matches(object)).map(|it| it.name().into()).collect()
             }
         };
         if names.is_empty() {

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use fairlead_plane_history::Header;
+use fairlead_plane_history::{Header, lock};
 use fairlead_plane_run::{Cluster, Layout, Options};
 use fairlead_task::SpawnBoxed as _;
 use tokio::task::JoinSet;
@@ -30,7 +30,7 @@ use crate::state::{self, State};
 use crate::steps::{self, Steps};
 use crate::traffic::{Rejection, RequestClass, Traffic, Write};
 use crate::workload::{Step, Workload};
-use crate::{Error, locked, project};
+use crate::{Error, project};
 
 /// What a run did.
 #[derive(Debug, Default)]
@@ -149,7 +149,7 @@ pub(crate) async fn run(
     let (state, traffic) = (Arc::new(Mutex::new(State::new(&workload.ignore))), Arc::<Mutex<Traffic>>::default());
     let (mut tasks, tapped) = (JoinSet::new(), traffic.clone());
     tasks.spawn_boxed(state::follow(cluster.store_client().clone(), state.clone()));
-    cluster.proxy().tap(move |event| locked(&tapped).observe(event));
+    cluster.proxy().tap(move |event| lock(&tapped).observe(event));
     let mut trial = Trial {
         workload,
         perturbed,
@@ -202,7 +202,7 @@ impl<'a> Trial<'a> {
             match step {
                 Step::Wait(..) if is_hidden => {}
                 Step::Wait(selection, condition) => {
-                    let unmet = |trial: &Self| steps::unmet(&locked(&trial.state), selection, condition);
+                    let unmet = |trial: &Self| steps::unmet(&lock(&trial.state), selection, condition);
                     self.until(&|trial| unmet(trial).map(|why| Symptom::Unmet(number, why))).await?;
                     self.note(Lane::Workload, format!("{} is met", workload.describe(number)));
                 }
@@ -247,7 +247,7 @@ impl<'a> Trial<'a> {
     }
 
     fn complete_trace(self) {
-        let (state, mut traffic) = (locked(&self.state), locked(&self.traffic));
+        let (state, mut traffic) = (lock(&self.state), lock(&self.traffic));
         self.trace.effects = effects(&state, &traffic);
         self.trace.staleness.has_rejected_streams = traffic.has_rejected_streams();
         let Traffic { mut writes, reads, rejections, events, .. } = std::mem::take(&mut *traffic);

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use fairlead_client::rest::{Error, Event, Patch, Selection, WatchOptions};
+use fairlead_plane_history::lock;
 use fairlead_typed::core_v1::{ConfigMap, Namespace};
 use futures::future::join_all;
 
 use crate::actor::{Actor, Me};
-use crate::config_maps::{changed, lock};
+use crate::config_maps::changed;
 
 const NAMESPACE: &str = "chaos-bulk";
 const BYTES_MIN: u32 = 200_000;

@@ -1,13 +1,13 @@
 //! Clients of ConfigMaps: writers, listers, watchers and probes. They need no controller.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use async_trait::async_trait;
 use fairlead_client::rest::{
     Api, AsOf, DeleteOptions, Error, Event, Events, ListOptions, Patch, Propagation, Selection, WatchOptions,
 };
-use fairlead_plane_history::{ONCE_LABEL, SIDE_LABEL};
+use fairlead_plane_history::{ONCE_LABEL, SIDE_LABEL, lock};
 use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::ConfigMap;
@@ -29,10 +29,6 @@ const SILENT_KEPT: usize = 4;
 
 /// With [`Objects::Large`], one in so many writes is large.
 const LARGE_EVERY: u32 = 12;
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// The same ConfigMap with data that no other write has.
 pub(crate) fn changed(me: &Me, mut map: ConfigMap) -> ConfigMap {

@@ -16,7 +16,7 @@ use crate::history::{
 };
 
 pub(crate) use log::Log;
-pub(crate) use ops::{Op, operations};
+pub(crate) use ops::{Op, floors, highest_revisions, operations};
 pub(crate) use registers::Registers;
 pub(crate) use settle::{Cause, Disagreement, Fate, REVISION_BUMP, Settled, Sort};
 pub(crate) use watches::{Run, runs};
@@ -150,6 +150,13 @@ impl<'h> Evidence<'h> {
             || self.settled.store.skips(revision)
     }
 
+    /// The lines of the log's entry and of the operation that wrote a revision.
+    pub(crate) fn writer(&self, revision: i64) -> Vec<Line> {
+        let Some(cause) = self.settled.causes.get(&revision) else { return Vec::new() };
+        let op = if let Sort::Op(at) = cause.sort { Some(&self.ops[at]) } else { None };
+        cause.entry.into_iter().chain(op.into_iter().flat_map(|op| [op.invoked.line, op.shown_at().line])).collect()
+    }
+
     /// When a phase began.
     pub(crate) fn phase(&self, wanted: Phase) -> Option<Mark> {
         self.phases.iter().find(|(_, phase)| *phase == wanted).map(|(mark, _)| *mark)
@@ -193,16 +200,10 @@ impl<'h> Evidence<'h> {
 
 /// When compactions were asked, with the highest revision up to then; operations are in the order of invocations.
 fn compactions(ops: &[Op<'_>]) -> Vec<(u64, i64)> {
-    let mut highest = 0;
     let asked = ops.iter().filter_map(|op| {
         if let Request::Compact(compact) = op.request { Some((op.invoked.at, compact.revision)) } else { None }
     });
-    asked
-        .map(|(at, revision)| {
-            highest = highest.max(revision);
-            (at, highest)
-        })
-        .collect()
+    ops::running_maximum(asked.collect())
 }
 
 fn old_reads(ops: &[Op<'_>]) -> Vec<(u64, i64)> {

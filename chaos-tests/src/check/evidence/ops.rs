@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::Mark;
-use crate::history::{Answered, Event, Failure, History, Outcome, Request};
+use crate::history::{Answer, Answered, Event, Failure, History, Outcome, Request};
 
 /// One operation.
 #[derive(Clone, Copy, Debug)]
@@ -29,6 +29,16 @@ impl<'h> Op<'h> {
     pub(crate) fn refused(&self) -> Option<(Mark, &'h Failure)> {
         match self.returned {
             Some((mark, Outcome::Failed(failure))) => Some((mark, failure)),
+            _ => None,
+        }
+    }
+
+    /// The lease that its response reports as gone.
+    pub(crate) fn ended_lease(&self) -> Option<(i64, Mark)> {
+        let (mark, answered) = self.ok()?;
+        match (self.request, &answered.answer) {
+            (Request::TimeToLive(ask), Answer::TimeToLive(left)) if left.remaining < 0 => Some((ask.lease, mark)),
+            (Request::KeepAlive(ask), Answer::KeptAlive(kept)) if kept.ttl == 0 => Some((ask.lease, mark)),
             _ => None,
         }
     }
@@ -69,4 +79,29 @@ pub(crate) fn operations(history: &History) -> Vec<Op<'_>> {
         }
     }
     ops
+}
+
+/// The times of all responses in order, each with the highest revision up to then.
+pub(crate) fn highest_revisions(ops: &[Op<'_>]) -> Vec<(u64, i64)> {
+    let mut responses = Vec::from_iter(ops.iter().filter_map(Op::ok).map(|(mark, it)| (mark.at, it.revision)));
+    responses.sort_unstable();
+    running_maximum(responses)
+}
+
+/// For each operation, the highest revision that was answered strictly before its invocation.
+pub(crate) fn floors(ops: &[Op<'_>]) -> Vec<i64> {
+    let highest = highest_revisions(ops);
+    let floor =
+        |op: &Op<'_>| highest[..highest.partition_point(|(at, _)| *at < op.invoked.at)].last().map_or(0, |it| it.1);
+    ops.iter().map(floor).collect()
+}
+
+/// Raises each revision to the highest one before it.
+pub(super) fn running_maximum(mut revisions: Vec<(u64, i64)>) -> Vec<(u64, i64)> {
+    let mut highest = 0;
+    for (_, revision) in &mut revisions {
+        highest = highest.max(*revision);
+        *revision = highest;
+    }
+    revisions
 }

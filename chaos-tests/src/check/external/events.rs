@@ -11,7 +11,6 @@ use crate::check::evidence::{Evidence, Mark, Run};
 use crate::check::lease::sightings;
 use crate::check::verdict::{Findings, Verdict};
 use crate::external::Sample;
-use crate::history::WatchStep;
 
 /// One watch's wait for one revision.
 struct Wait {
@@ -73,7 +72,7 @@ fn for_each_wait(evidence: &Evidence<'_>, visit: &mut dyn FnMut(&Run<'_>, Wait))
         }
         let Some(first) = run.from().or((run.open.from > 0).then_some(run.open.from)) else { continue };
         let ended = run.ended().map_or(last, |(mark, _)| mark);
-        let mut responses = run.items.iter().filter_map(|(mark, step)| Some((*mark, reached(step)?))).peekable();
+        let mut responses = run.items.iter().filter_map(|(mark, step)| Some((*mark, step.reached()?))).peekable();
         for (revision, keys) in store.changes_from(first) {
             let shown = sightings.get(sightings.partition_point(|(_, shown)| *shown < revision));
             let Some((shown, _)) = shown.filter(|(shown, _)| *shown <= ended) else { break };
@@ -89,14 +88,5 @@ fn for_each_wait(evidence: &Evidence<'_>, visit: &mut dyn FnMut(&Run<'_>, Wait))
                 break;
             }
         }
-    }
-}
-
-/// The revision up to which a response says that everything has been delivered. I-23 checks whether that is true.
-fn reached(step: &WatchStep) -> Option<i64> {
-    match step {
-        WatchStep::Events(batch) => batch.events.iter().map(|event| event.revision()).max(),
-        WatchStep::Progress(progress) => Some(progress.revision),
-        _ => None,
     }
 }

@@ -92,13 +92,8 @@ pub(super) fn samples(evidence: &Evidence<'_>) -> Vec<Sample> {
 fn elections(evidence: &Evidence<'_>) -> Vec<u64> {
     let mut terms: Vec<_> = evidence.ops.iter().filter_map(Op::ok).map(|(mark, it)| (mark.at, it.term)).collect();
     terms.sort_unstable();
-    let mut highest = terms.first().map_or(0, |(_, term)| *term);
-    terms.retain(|(_, term)| {
-        let is_higher = *term > highest;
-        highest = highest.max(*term);
-        is_higher
-    });
-    terms.into_iter().map(|(at, _)| at).collect()
+    terms.dedup_by(|next, kept| next.1 <= kept.1);
+    terms.into_iter().skip(1).map(|(at, _)| at).collect()
 }
 
 fn leases<'e, 'h>(evidence: &'e Evidence<'h>) -> BTreeMap<i64, Lease<'e, 'h>> {

@@ -79,17 +79,7 @@ fn seen_over(evidence: &Evidence<'_>) -> Vec<(i64, Mark)> {
         let first = sightings.partition_point(|(_, revision)| *revision < end.revision);
         over.extend(sightings.get(first).map(|(mark, _)| (end.lease, *mark)));
     }
-    for op in &evidence.ops {
-        match (op.request, op.ok().map(|(mark, answered)| (mark, &answered.answer))) {
-            (Request::TimeToLive(ask), Some((mark, Answer::TimeToLive(left)))) if left.remaining < 0 => {
-                over.push((ask.lease, mark))
-            }
-            (Request::KeepAlive(ask), Some((mark, Answer::KeptAlive(kept)))) if kept.ttl == 0 => {
-                over.push((ask.lease, mark))
-            }
-            _ => {}
-        }
-    }
+    over.extend(evidence.ops.iter().filter_map(|op| op.ended_lease()));
     over
 }
 

@@ -57,17 +57,12 @@ pub(super) fn sightings(evidence: &Evidence<'_>) -> Vec<(Mark, i64)> {
     for run in &evidence.watches {
         seen.extend(run.items.iter().filter_map(|(mark, step)| match step {
             WatchStep::Created(created) => Some((*mark, created.revision)),
-            WatchStep::Events(batch) => Some((*mark, batch.events.iter().map(|event| event.revision()).max()?)),
-            WatchStep::Progress(progress) => Some((*mark, progress.revision)),
-            _ => None,
+            other => Some((*mark, other.reached()?)),
         }));
     }
     seen.sort_unstable();
-    let mut highest = 0;
-    seen.retain(|(_, revision)| {
-        let higher = *revision > highest;
-        highest = highest.max(*revision);
-        higher
-    });
+    // Keeps each that is above the last one kept.
+    seen.dedup_by(|next, kept| next.1 <= kept.1);
+    seen.retain(|(_, revision)| *revision > 0);
     seen
 }

@@ -66,14 +66,11 @@ pub(crate) fn check(evidence: &Evidence<'_>) -> Verdict {
 fn first_over(evidence: &Evidence<'_>) -> BTreeMap<i64, Mark> {
     let mut over: BTreeMap<i64, Mark> = BTreeMap::new();
     for op in &evidence.ops {
-        let told = match (op.request, op.ok().map(|(mark, answered)| (mark, &answered.answer))) {
-            (Request::Revoke(revoke), Some((mark, _))) => (revoke.lease, mark),
-            (Request::TimeToLive(ask), Some((mark, Answer::TimeToLive(left)))) if left.remaining < 0 => {
-                (ask.lease, mark)
-            }
-            (Request::KeepAlive(ask), Some((mark, Answer::KeptAlive(kept)))) if kept.ttl == 0 => (ask.lease, mark),
-            _ => continue,
+        let told = match op.request {
+            Request::Revoke(revoke) => op.ok().map(|(mark, _)| (revoke.lease, mark)),
+            _ => op.ended_lease(),
         };
+        let Some(told) = told else { continue };
         let first = over.entry(told.0).or_insert(told.1);
         *first = told.1.min(*first);
     }

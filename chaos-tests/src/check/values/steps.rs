@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::search::{Micro, Step};
 use super::{KEYS_MAX, RANGE_KEYS_MAX};
-use crate::check::evidence::{Evidence, Fate, Op};
+use crate::check::evidence::{Evidence, Fate, Op, highest_revisions};
 use crate::history::{Answer, Compare, Relation, Request, Target, Txn, TxnDone, covers};
 
 /// Keys that are searched together, with their operations in the order of invocations.
@@ -51,7 +51,7 @@ pub(super) fn groups(evidence: &Evidence<'_>) -> Vec<Group> {
         .iter()
         .map(|keys| Group { keys: keys.iter().map(|key| (*key).to_owned()).collect(), steps: Vec::new() })
         .collect();
-    let sightings = first_sightings(evidence);
+    let sightings = highest_revisions(&evidence.ops);
     for (at, op) in evidence.ops.iter().enumerate() {
         let returned = match (op.returned, evidence.settled.fates[at]) {
             (_, Fate::Never) => continue,
@@ -75,19 +75,6 @@ pub(super) fn groups(evidence: &Evidence<'_>) -> Vec<Group> {
         }
     }
     groups
-}
-
-/// Answers in the order of time, each with the highest revision up to then.
-fn first_sightings(evidence: &Evidence<'_>) -> Vec<(u64, i64)> {
-    let mut seen: Vec<(u64, i64)> =
-        evidence.ops.iter().filter_map(|op| op.ok().map(|(mark, answered)| (mark.at, answered.revision))).collect();
-    seen.sort_unstable();
-    let mut highest = 0;
-    for (_, revision) in &mut seen {
-        highest = highest.max(*revision);
-        *revision = highest;
-    }
-    seen
 }
 
 fn seen_by(sightings: &[(u64, i64)], revision: i64) -> Option<u64> {

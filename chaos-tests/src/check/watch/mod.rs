@@ -12,22 +12,10 @@ pub(super) mod resumable;
 pub(super) mod unique;
 
 use super::evidence::{Mark, Run};
-use crate::history::WatchStep;
 
 /// The revision up to which a watch has been told everything: by its last event, or a progress notification.
 fn told_to(run: &Run<'_>) -> Option<(i64, Mark)> {
-    let mut told: Option<(i64, Mark)> = None;
-    for (mark, step) in &run.items {
-        let revision = match step {
-            WatchStep::Events(batch) => batch.events.iter().map(|event| event.revision()).max(),
-            WatchStep::Progress(progress) => Some(progress.revision),
-            _ => None,
-        };
-        if let Some(revision) = revision
-            && told.is_none_or(|(so_far, _)| revision > so_far)
-        {
-            told = Some((revision, *mark));
-        }
-    }
-    told
+    let told = run.items.iter().filter_map(|(mark, step)| Some((step.reached()?, *mark)));
+    // The first step that reaches the highest revision.
+    told.min_by_key(|(revision, _)| std::cmp::Reverse(*revision))
 }

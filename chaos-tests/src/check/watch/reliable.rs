@@ -5,9 +5,9 @@
 
 use super::told_to;
 use crate::check::agree::told_key;
-use crate::check::evidence::{Evidence, Mark, Run, Sort};
+use crate::check::evidence::{Evidence, Mark, Run};
 use crate::check::verdict::{Findings, Verdict};
-use crate::history::{KeyValue, Line, WatchEvent, WatchStep};
+use crate::history::{KeyValue, WatchEvent, WatchStep};
 
 pub(crate) fn check(evidence: &Evidence<'_>) -> Verdict {
     let mut findings = Findings::default();
@@ -46,7 +46,7 @@ fn missing(findings: &mut Findings, evidence: &Evidence<'_>, run: &Run<'_>, revi
     });
     let mark = after.map_or(run.opened, |(mark, _)| *mark);
     let mut others = vec![run.opened.line];
-    others.extend(writer(evidence, revision));
+    others.extend(evidence.writer(revision));
     findings.broken(mark, &others, || {
         format!("watch {} never received the event of {key:?} at revision {revision}", run.watch)
     });
@@ -90,7 +90,7 @@ fn faithful(findings: &mut Findings, evidence: &Evidence<'_>, run: &Run<'_>, mar
     if now != expected && !same_but_versions(now, expected) {
         findings.broken(
             mark,
-            &[run.opened.line].into_iter().chain(writer(evidence, revision)).collect::<Vec<_>>(),
+            &[run.opened.line].into_iter().chain(evidence.writer(revision)).collect::<Vec<_>>(),
             || {
                 format!(
                     "watch {} received {}, but at revision {revision} there is {}",
@@ -117,11 +117,4 @@ fn faithful(findings: &mut Findings, evidence: &Evidence<'_>, run: &Run<'_>, mar
             )
         });
     }
-}
-
-/// The records of who wrote a revision.
-fn writer(evidence: &Evidence<'_>, revision: i64) -> Vec<Line> {
-    let Some(cause) = evidence.settled.causes.get(&revision) else { return Vec::new() };
-    let op = if let Sort::Op(at) = cause.sort { Some(&evidence.ops[at]) } else { None };
-    cause.entry.into_iter().chain(op.into_iter().flat_map(|op| [op.invoked.line, op.shown_at().line])).collect()
 }

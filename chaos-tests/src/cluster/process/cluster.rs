@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::disk::Disks;
 use super::guard::Guard;
-use super::member::{Member, Parts};
+use super::member::{Member, READY_LINE};
 use super::network::Network;
 use super::ports::Port;
 use super::relay::Relay;
@@ -107,7 +107,7 @@ impl Cluster {
         for member in &cluster.members[..founders] {
             member.spawn()?;
         }
-        try_join_all(cluster.members[..founders].iter().map(Member::ready)).await?;
+        try_join_all(cluster.members[..founders].iter().map(|member| member.ready())).await?;
         Ok(cluster)
     }
 
@@ -136,14 +136,17 @@ impl Cluster {
             let proxy = |port: &Port| Proxy::start(&name, port.address(), links.clone(), roster.clone());
             let peer_proxy = proxy(&peer).await.map_err(failed)?;
             let client_proxy = proxy(&client).await.map_err(failed)?;
-            members.push(Member::new(Parts {
+            let log = dir.join(format!("{name}.log"));
+            members.push(Member {
                 data_dir: match &disks {
                     Some(disks) => disks.mount_point(&name).join("data"),
                     None => dir.join(format!("{name}.etcd")),
                 },
-                log: dir.join(format!("{name}.log")),
                 wrapper: wrapper.clone(),
-                target: config.target.clone(),
+                target: config.target.clone().into(),
+                args: Vec::new(),
+                own_flags: Default::default(),
+                cluster_flags: Default::default(),
                 env: config.env.clone(),
                 client,
                 peer,
@@ -151,11 +154,10 @@ impl Cluster {
                 has_tls: config.has_tls,
                 peer_proxy,
                 client_proxy,
-                ready_within: config.ready_within,
                 roster: roster.clone(),
-                guard: guard.clone(),
-                name,
-            }));
+                namespaced_peer: None,
+                process: Supervised::new(name, log, READY_LINE, config.ready_within, guard.clone()),
+            });
         }
         let mut relays = Vec::new();
         if let Some(network) = &network {
@@ -211,7 +213,7 @@ impl Cluster {
     }
 
     /// Which process is which end of a link.
-    pub(super) fn roster(&self) -> &Roster {
+    pub fn roster(&self) -> &Roster {
         &self.roster
     }
 
@@ -220,15 +222,6 @@ impl Cluster {
     pub fn beside(&self, name: &str, ready_line: &'static str, ready_within: Duration) -> Supervised {
         let log = self.dir.join(format!("{name}.log"));
         Supervised::new(name.to_owned(), log, ready_line, ready_within, Arc::clone(&self.guard))
-    }
-
-    /// Starts a program of [`beside`](Self::beside), whose connections to the members' client proxies are then links under its name.
-    ///
-    /// # Errors
-    /// As [`Supervised::spawn`].
-    pub fn spawn_beside(&self, process: &Supervised, command: std::process::Command) -> Result<(), Error> {
-        let (roster, name) = (self.roster.clone(), process.name().to_owned());
-        process.spawn(command, |pid| self.roster.enter(process.name(), pid), move || roster.leave(&name))
     }
 
     /// Starts a fault proxy before the port of another server. Connections through it obey the links to and from `name`.

@@ -38,6 +38,7 @@ pub use disk::Disks;
 pub use error::Error;
 pub use member::Member;
 pub(crate) use network::{Network, Rule};
+pub use output::read_end;
 pub use plane::{Apiserver, Plane};
 pub use ports::Port;
 pub use signal::signal_child;

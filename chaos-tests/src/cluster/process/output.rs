@@ -80,15 +80,19 @@ fn reap(child: &SharedChild, ended: impl FnOnce()) -> io::Result<ExitStatus> {
 
 /// The last lines of a log, for an error message.
 pub(crate) fn tail(log: &Path) -> String {
-    let read = || -> io::Result<String> {
-        let mut file = File::open(log)?;
-        let length = file.metadata()?.len();
-        file.seek(SeekFrom::Start(length.saturating_sub(TAIL_BYTES_MAX)))?;
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes)?;
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
-    };
-    read().unwrap_or_else(|error| format!("(no log: {error})"))
+    read_end(log, TAIL_BYTES_MAX).unwrap_or_else(|error| format!("(no log: {error})"))
+}
+
+/// The last `bytes` of a log, as text.
+///
+/// # Errors
+/// If it cannot be read.
+pub fn read_end(log: &Path, bytes: u64) -> io::Result<String> {
+    let mut file = File::open(log)?;
+    let mut end = Vec::new();
+    file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(bytes)))?;
+    file.take(bytes).read_to_end(&mut end)?;
+    Ok(String::from_utf8_lossy(&end).into_owned())
 }
 
 #[cfg(test)]

@@ -72,9 +72,7 @@ impl Apiserver {
     pub async fn start(&self) -> Result<(), Error> {
         let mut command = Command::new(&self.program);
         command.args(&self.words);
-        let (roster, name) = (self.roster.clone(), self.process.name().to_owned());
-        let enter = |pid| self.roster.enter(self.process.name(), pid);
-        self.process.spawn(command, enter, move || roster.leave(&name))?;
+        self.process.spawn(command, Some(&self.roster))?;
         self.process.ready().await
     }
 

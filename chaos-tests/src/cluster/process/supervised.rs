@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use super::guard::Guard;
 use super::output::{Progress, SharedChild, follow, tail};
 use super::{Error, signal_child};
+use crate::cluster::proxy::Roster;
 
 /// How long a killed process may take to be gone.
 const GONE_WITHIN: Duration = Duration::from_secs(20);
@@ -106,17 +107,12 @@ impl Supervised {
         .flatten()
     }
 
-    /// Starts this command and returns at once; [`ready`](Self::ready) waits. `started` is told the pid, `ended` called after the exit
-    /// and before the pid is reaped.
+    /// Starts this command and returns at once; [`ready`](Self::ready) waits. With a `roster`, the connections of the process to
+    /// fault proxies are links under its name.
     ///
     /// # Errors
     /// When a process runs already, or cannot be started.
-    pub fn spawn(
-        &self,
-        mut command: Command,
-        started: impl FnOnce(u32),
-        ended: impl FnOnce() + Send + 'static,
-    ) -> Result<(), Error> {
+    pub fn spawn(&self, mut command: Command, roster: Option<&Roster>) -> Result<(), Error> {
         let mut run = self.run.lock().unwrap_or_else(PoisonError::into_inner);
         if run.as_ref().is_some_and(|run| !matches!(*run.progress.borrow(), Progress::Ended(_))) {
             return Err(Error::WrongState { member: self.name.clone(), state: "running" });
@@ -127,13 +123,16 @@ impl Supervised {
         let mut child = command.spawn().map_err(failed)?;
         let pid = child.id();
         self.guard.add(pid);
-        started(pid);
+        roster.inspect(|roster| roster.enter(&self.name, pid));
         let stderr = child.stderr.take().expect("standard error was asked for as a pipe");
         let child = Arc::new(Mutex::new(child));
         let release = self.guard.del_later(pid);
+        let roster = roster.cloned();
+        let name = self.name.clone();
+        // After the exit, and before the pid is reaped.
         let ended = move || {
             release();
-            ended();
+            roster.inspect(|roster| roster.leave(&name));
         };
         let progress =
             follow(&self.name, child.clone(), stderr, self.log.clone(), self.ready_line, ended).map_err(failed)?;

@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::links::Tap;
 use super::pump::{Ended, open, pump};
@@ -27,7 +27,7 @@ const CONNECTIONS_MAX: usize = 1024;
 pub struct Proxy {
     address: SocketAddrV4,
     refusing: watch::Sender<bool>,
-    shutdown: CancellationToken,
+    shutdown: DropGuard,
     task: Option<JoinHandle<()>>,
 }
 
@@ -48,7 +48,7 @@ impl Proxy {
         let route = Arc::new(Route { backends, turn: AtomicUsize::new(0), address, links, roster });
         let (refusing, orders) = watch::channel(false);
         let task = fairlead_task::spawn(accept(listener, route, orders, shutdown.clone()));
-        Ok(Proxy { address, refusing, shutdown, task: Some(task) })
+        Ok(Proxy { address, refusing, shutdown: shutdown.drop_guard(), task: Some(task) })
     }
 
     /// Where the proxy listens.
@@ -63,18 +63,12 @@ impl Proxy {
 
     /// Closes the listener and every connection, and waits until they are closed.
     pub(crate) async fn stop(&mut self) {
-        self.shutdown.cancel();
+        self.shutdown.token().cancel();
         if let Some(task) = self.task.take()
             && let Err(error) = task.await
         {
             tracing::error!(address = %self.address, %error, "the fault proxy failed");
         }
-    }
-}
-
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        self.shutdown.cancel();
     }
 }
 

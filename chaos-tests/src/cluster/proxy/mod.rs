@@ -23,5 +23,5 @@ mod valve;
 pub use links::{Counts, Delays, LinkState, Links, OUTSIDE};
 pub(crate) use listener::Backend;
 pub use listener::Proxy;
-pub(crate) use owner::Roster;
+pub use owner::Roster;
 pub(crate) use valve::{Flow, Valve};

@@ -16,7 +16,7 @@ use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, SocketType, netlink
 
 /// Which process is which member, kept by the cluster. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Roster {
+pub struct Roster {
     pids: Arc<Mutex<HashMap<String, u32>>>,
 }
 

@@ -157,10 +157,7 @@ impl Member {
         let tell = Arc::new(move |reason: String| {
             tell.send_if_modified(|known| known.is_none() && known.replace(reason).is_none());
         });
-        let seams = self.seams(&plug, {
-            let tell = Arc::clone(&tell);
-            Arc::new(move |reason| tell(reason))
-        });
+        let seams = self.seams(&plug, tell.clone());
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .thread_name(&self.config.name)

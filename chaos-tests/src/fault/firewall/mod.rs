@@ -8,7 +8,7 @@ mod preferred;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Error, Fault, Ground, figures};
+use super::{Error, Fault, Ground, figures, witnessed};
 use crate::cluster::process::{Network, Rule};
 use crate::history::Figures;
 
@@ -119,10 +119,7 @@ impl Rules {
 
     /// An error unless some rule has stopped a packet.
     async fn witness(&self, ground: &Ground) -> Result<Figures, Error> {
-        match self.stopped(ground).await?.iter().sum() {
-            0 => Err(Error::NoEffect("the firewall has stopped no packet".to_owned())),
-            packets => Ok(figures([("packets", packets)])),
-        }
+        witnessed([("packets", self.stopped(ground).await?.iter().sum())], "the firewall has stopped no packet")
     }
 
     async fn remove(&mut self, ground: &Ground) -> Result<(), Error> {

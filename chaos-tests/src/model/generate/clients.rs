@@ -1,7 +1,7 @@
 //! Plain clients, which read, write, swap and delete shared keys, and those that append to lists.
 
 use super::{Action, MS, Run, Then};
-use crate::history::{Answer, Compact, Compare, Delete, Outcome, Put, Range, Relation, Request, Target, Txn};
+use crate::history::{Answer, Compact, Delete, Outcome, Put, Range, Request, Target, Txn};
 
 /// A plain client.
 pub(super) struct Plain {
@@ -60,18 +60,12 @@ impl Run {
     fn plain_request(&mut self, client: usize) -> Request {
         let key = self.key();
         let revision = i64::try_from(self.random.below(self.store.revision().unsigned_abs())).unwrap_or(0).max(1);
+        let all = Range { key: "key/".to_owned(), end: Some("key0".to_owned()), ..Range::default() };
         match self.random.below(100) {
             0..35 => Request::Range(Range { key, ..Range::default() }),
-            35..40 => {
-                Request::Range(Range { key: "key/".to_owned(), end: Some("key0".to_owned()), ..Range::default() })
-            }
+            35..40 => Request::Range(all),
             40..45 => Request::Range(Range { key, serializable: true, ..Range::default() }),
-            45..50 => Request::Range(Range {
-                key: "key/".to_owned(),
-                end: Some("key0".to_owned()),
-                revision,
-                ..Range::default()
-            }),
+            45..50 => Request::Range(Range { revision, ..all }),
             50..75 => {
                 let (value, previous) = (self.fresh_value(), self.random.chance(300));
                 Request::Put(Put { key, value, lease: 0, previous })
@@ -81,12 +75,7 @@ impl Run {
             80..89 => self.swap(client),
             89..97 => self.pair(key),
             97 => Request::Compact(Compact { revision, physical: false }),
-            _ => Request::Range(Range {
-                key: "key/".to_owned(),
-                end: Some("key0".to_owned()),
-                limit: 2,
-                ..Range::default()
-            }),
+            _ => Request::Range(Range { limit: 2, ..all }),
         }
     }
 
@@ -98,25 +87,14 @@ impl Run {
             Some((key, _, modified)) => (key, Target::Mod(modified)),
             None => (self.key(), Target::Create(0)),
         };
-        let read = Request::Range(Range { key: key.clone(), ..Range::default() });
-        Request::Txn(Txn {
-            compares: vec![Compare { key: key.clone(), is: Relation::Equal, to }],
-            success: vec![Request::Put(Put { key, value, ..Put::default() })],
-            failure: vec![read],
-        })
+        Request::guarded(key.clone(), to, vec![Request::put(key.clone(), value)], vec![Request::get(key)])
     }
 
     /// Two keys in one revision.
     fn pair(&mut self, key: String) -> Request {
         let (other, first, second) = (format!("{key}+"), self.fresh_value(), self.fresh_value());
-        let read = Request::Range(Range { key: key.clone(), ..Range::default() });
-        let puts =
-            [(key, first), (other, second)].map(|(key, value)| Request::Put(Put { key, value, ..Put::default() }));
-        Request::Txn(Txn {
-            compares: Vec::new(),
-            success: puts.into_iter().chain([read]).collect(),
-            failure: Vec::new(),
-        })
+        let success = vec![Request::put(key.clone(), first), Request::put(other, second), Request::get(key)];
+        Request::Txn(Txn { success, ..Txn::default() })
     }
 
     pub(super) fn plain_told(&mut self, client: usize, outcome: Option<&Outcome>) {
@@ -163,12 +141,8 @@ impl Run {
         } else {
             Target::Mod(modified)
         };
-        let read = Request::Range(Range { key: key.clone(), ..Range::default() });
-        Request::Txn(Txn {
-            compares: vec![Compare { key: key.clone(), is: Relation::Equal, to }],
-            success: vec![read.clone(), Request::Put(Put { key, value: longer, ..Put::default() })],
-            failure: vec![read],
-        })
+        let read = Request::get(key.clone());
+        Request::guarded(key.clone(), to, vec![read.clone(), Request::put(key, longer)], vec![read])
     }
 
     pub(super) fn append_told(&mut self, client: usize, outcome: Option<&Outcome>) {

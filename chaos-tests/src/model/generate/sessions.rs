@@ -2,9 +2,10 @@
 
 use super::{Action, MS, Run, Then};
 use crate::history::{
-    Answer, Change, Code, Compare, Delete, Failure, Grant, Held, KeepAlive, KeptAlive, Lock, Outcome, Put, Relation,
-    Request, Revoke, Target, TimeToLive, TtlLeft, Txn, Unlock,
+    Answer, Change, Code, Delete, Failure, Grant, Held, KeepAlive, KeptAlive, Lock, Outcome, Put, Request, Revoke,
+    Target, TimeToLive, TtlLeft, Unlock,
 };
+use crate::traffic::etcd::fenced_write;
 
 /// Seconds of a lease.
 const TTL: i64 = 1;
@@ -70,13 +71,7 @@ impl Run {
     /// A write that the lock's token fences.
     fn fenced(&mut self, session: usize) -> Request {
         let held = self.sessions[session].held.clone().unwrap_or_default();
-        let key = format!("fenced/{}", session % 2);
-        let value = format!("{}:{}", held.token, self.fresh_value());
-        Request::Txn(Txn {
-            compares: vec![Compare { key: held.key, is: Relation::Equal, to: Target::Create(held.token) }],
-            success: vec![Request::Put(Put { key, value, ..Put::default() })],
-            failure: Vec::new(),
-        })
+        fenced_write(&(session % 2).to_string(), &held, &self.fresh_value())
     }
 
     pub(super) fn session_told(&mut self, session: usize, outcome: Option<&Outcome>) {
@@ -126,8 +121,7 @@ impl Run {
                 let key = format!("{}/{:x}", lock.name, lock.lease);
                 let put =
                     Request::Put(Put { key: key.clone(), value: String::new(), lease: lock.lease, previous: false });
-                let absent = Compare { key, is: Relation::Equal, to: Target::Create(0) };
-                let txn = Request::Txn(Txn { compares: vec![absent], success: vec![put], failure: Vec::new() });
+                let txn = Request::guarded(key, Target::Create(0), vec![put], Vec::new());
                 if let Err(code) = self.store.apply(&txn) {
                     return Some(Outcome::Failed(Failure { code, message: String::new() }));
                 }

@@ -2,27 +2,13 @@
 
 use super::{Spoiled, is_single_read};
 use crate::history::{
-    Answer, Answered, Code, Event, Failure, FaultStep, Outcome, Phase, PutDone, Ranged, Request, Return, WatchEvent,
-    WatchStep,
+    Answer, Answered, Code, Event, Failure, FaultStep, Outcome, Phase, PutDone, Ranged, Request, Return,
 };
 
 pub(super) fn stale_read(spoiled: &mut Spoiled) -> Option<()> {
     spoiled.single_read(|spoiled, kv| {
-        let older = spoiled.records.iter().find_map(|record| match &record.event {
-            Event::Watch(watch) => match &watch.step {
-                WatchStep::Events(batch) => batch.events.iter().find_map(|event| match event {
-                    WatchEvent::Put { kv: older, .. }
-                        if older.key == kv.key && older.mod_revision < kv.mod_revision =>
-                    {
-                        Some(older.clone())
-                    }
-                    _ => None,
-                }),
-                _ => None,
-            },
-            _ => None,
-        });
-        older.map(|older| *kv = older).is_some()
+        let older = spoiled.watched_puts().find(|older| older.key == kv.key && older.mod_revision < kv.mod_revision);
+        older.map(|older| *kv = older.clone()).is_some()
     })
 }
 

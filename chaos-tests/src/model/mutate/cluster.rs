@@ -1,9 +1,7 @@
 //! The members' logs, the members themselves, leases and locks, spoiled.
 
 use super::Spoiled;
-use crate::history::{
-    Answer, Answered, Change, Event, MemberStep, Outcome, Panic, Phase, Put, Request, Return, WatchEvent, WatchStep,
-};
+use crate::history::{Answer, Answered, Change, Event, MemberStep, Outcome, Panic, Phase, Put, Request, Return};
 
 pub(super) fn unasked_entry(spoiled: &mut Spoiled) -> Option<()> {
     let put = Put { key: "key/00".to_owned(), value: "nobody".to_owned(), ..Put::default() };
@@ -13,8 +11,7 @@ pub(super) fn unasked_entry(spoiled: &mut Spoiled) -> Option<()> {
 /// A put that was acknowledged or not, as `open` says, and is in the log; of no lease, which may be over later.
 fn logged_put(spoiled: &mut Spoiled, open: bool) -> Option<Request> {
     let logged: Vec<Request> = spoiled
-        .entries()
-        .flat_map(|entry| entry.changes.clone())
+        .changes()
         .filter_map(|change| if let Change::Apply(Request::Put(put)) = change { Some(put) } else { None })
         .filter(|put| put.lease == 0)
         .map(Request::Put)
@@ -86,8 +83,7 @@ pub(super) fn ends_by_itself(spoiled: &mut Spoiled) -> Option<()> {
 
 pub(super) fn lease_early(spoiled: &mut Spoiled) -> Option<()> {
     let expired: Vec<i64> = spoiled
-        .entries()
-        .flat_map(|entry| entry.changes.clone())
+        .changes()
         .filter_map(|change| if let Change::Expire { lease, .. } = change { Some(lease) } else { None })
         .collect();
     spoiled.answer(|_, _, request, answered| {
@@ -99,16 +95,7 @@ pub(super) fn lease_early(spoiled: &mut Spoiled) -> Option<()> {
 
 pub(super) fn key_outlives(spoiled: &mut Spoiled) -> Option<()> {
     let end = spoiled.phase(Phase::End)?;
-    let leased = spoiled.records.iter().find_map(|record| match &record.event {
-        Event::Watch(watch) => match &watch.step {
-            WatchStep::Events(batch) => batch.events.iter().find_map(|event| match event {
-                WatchEvent::Put { kv, .. } if kv.key.starts_with("leased/") => Some(kv.clone()),
-                _ => None,
-            }),
-            _ => None,
-        },
-        _ => None,
-    })?;
+    let leased = spoiled.watched_puts().find(|kv| kv.key.starts_with("leased/"))?.clone();
     spoiled.answer(|_, at, _, answered| {
         let Answer::Range(ranged) = &mut answered.answer else { return false };
         if at < end {
@@ -133,8 +120,7 @@ pub(super) fn revoked_renewed(spoiled: &mut Spoiled) -> Option<()> {
 
 pub(super) fn other_term(spoiled: &mut Spoiled) -> Option<()> {
     let keys: Vec<i64> = spoiled
-        .entries()
-        .flat_map(|entry| entry.changes.clone())
+        .changes()
         .filter_map(|change| if let Change::Apply(Request::Put(put)) = change { Some(put.lease) } else { None })
         .collect();
     let index = spoiled

@@ -11,7 +11,7 @@ use super::random::Random;
 use crate::check::InvariantId;
 use crate::history::{
     Answer, Answered, Batch, Change, Entry, Event, History, KeyValue, MemberStep, Open, Outcome, Phase, Range, Record,
-    Request, Return, WatchStep,
+    Request, Return, WatchEvent, WatchStep,
 };
 
 /// One way to spoil a history.
@@ -182,9 +182,30 @@ impl Spoiled {
         self.watch_steps(watch).find_map(|(_, step)| if let WatchStep::Open(open) = step { Some(open) } else { None })
     }
 
+    /// The responses with events of a watch, and their places.
+    fn batches(&self, watch: u64) -> impl Iterator<Item = (usize, &Batch)> {
+        self.watch_steps(watch)
+            .filter_map(|(at, step)| if let WatchStep::Events(batch) = step { Some((at, batch)) } else { None })
+    }
+
+    fn is_first_batch(&self, watch: u64, place: usize) -> bool {
+        self.batches(watch).next().is_some_and(|(first, _)| first == place)
+    }
+
+    /// Swaps the first step of a watch for which `other` gives a place with the event there.
+    fn swap(&mut self, other: impl Fn(&Spoiled, usize, u64, &WatchStep) -> Option<usize>) -> Option<()> {
+        let (at, other) = self.places().find_map(|at| match &self.records[at].event {
+            Event::Watch(watch) => Some((at, other(self, at, watch.watch, &watch.step)?)),
+            _ => None,
+        })?;
+        let event = self.records[at].event.clone();
+        self.records[at].event = std::mem::replace(&mut self.records[other].event, event);
+        Some(())
+    }
+
     /// Whether the watch is told of something later than a place.
     fn told_after(&self, watch: u64, place: usize) -> bool {
-        self.watch_steps(watch).any(|(at, step)| at > place && matches!(step, WatchStep::Events(_)))
+        self.batches(watch).any(|(at, _)| at > place)
     }
 
     fn add(&mut self, at: u64, event: Event) {
@@ -196,6 +217,17 @@ impl Spoiled {
         self.records
             .iter_mut()
             .filter_map(|record| if let Event::Entry(entry) = &mut record.event { Some(entry) } else { None })
+    }
+
+    /// What the entries of all logs change.
+    fn changes(&mut self) -> impl Iterator<Item = Change> {
+        self.entries().flat_map(|entry| entry.changes.clone())
+    }
+
+    /// The keys and values of all put events.
+    fn watched_puts(&self) -> impl Iterator<Item = &KeyValue> {
+        let events = self.records.iter().flat_map(|record| record.event.watch_events());
+        events.filter_map(|event| if let WatchEvent::Put { kv, .. } = event { Some(kv) } else { None })
     }
 
     fn member_steps(&mut self) -> impl DoubleEndedIterator<Item = &mut MemberStep> {

@@ -4,21 +4,10 @@ use super::Spoiled;
 use crate::history::{Batch, Event, MemberStep, Phase, Progress, WatchEvent, WatchStep};
 
 pub(super) fn responses_swapped(spoiled: &mut Spoiled) -> Option<()> {
-    for at in spoiled.places() {
-        let Event::Watch(watch) = &spoiled.records[at].event else { continue };
-        if !matches!(watch.step, WatchStep::Events(_)) {
-            continue;
-        }
-        let next = spoiled
-            .watch_steps(watch.watch)
-            .find(|(place, step)| *place > at && matches!(step, WatchStep::Events(_)))
-            .map(|(place, _)| place);
-        let Some(next) = next else { continue };
-        let first = spoiled.records[at].event.clone();
-        spoiled.records[at].event = std::mem::replace(&mut spoiled.records[next].event, first);
-        return Some(());
-    }
-    None
+    spoiled.swap(|spoiled, at, watch, step| {
+        let WatchStep::Events(_) = step else { return None };
+        spoiled.batches(watch).map(|(place, _)| place).find(|place| *place > at)
+    })
 }
 
 pub(super) fn event_twice(spoiled: &mut Spoiled) -> Option<()> {
@@ -31,26 +20,9 @@ pub(super) fn event_twice(spoiled: &mut Spoiled) -> Option<()> {
 
 pub(super) fn resumed_repeats(spoiled: &mut Spoiled) -> Option<()> {
     spoiled.batch(|spoiled, at, watch, batch| {
-        let Some(open) = spoiled.open(watch).filter(|open| open.resumes.is_some()) else { return false };
-        let before = open.resumes.and_then(|before| {
-            spoiled
-                .watch_steps(before)
-                .filter_map(
-                    |(_, step)| if let WatchStep::Events(batch) = step { batch.events.last().cloned() } else { None },
-                )
-                .last()
-        });
-        let first = spoiled
-            .watch_steps(watch)
-            .find(|(_, step)| matches!(step, WatchStep::Events(_)))
-            .is_some_and(|(first, _)| first == at);
-        match before {
-            Some(event) if first => {
-                batch.events.insert(0, event);
-                true
-            }
-            _ => false,
-        }
+        let Some(earlier) = spoiled.open(watch).and_then(|open| open.resumes) else { return false };
+        let before = spoiled.batches(earlier).filter_map(|(_, batch)| batch.events.last().cloned()).last();
+        before.filter(|_| spoiled.is_first_batch(watch, at)).map(|event| batch.events.insert(0, event)).is_some()
     })
 }
 
@@ -103,10 +75,7 @@ pub(super) fn event_previous(spoiled: &mut Spoiled) -> Option<()> {
 pub(super) fn first_missing(spoiled: &mut Spoiled) -> Option<()> {
     spoiled.batch(|spoiled, at, watch, batch| {
         let from = spoiled.open(watch).is_some_and(|open| open.from > 0);
-        let first = spoiled
-            .watch_steps(watch)
-            .find(|(_, step)| matches!(step, WatchStep::Events(_)))
-            .is_some_and(|(first, _)| first == at);
+        let first = spoiled.is_first_batch(watch, at);
         let later = batch
             .events
             .first()
@@ -130,22 +99,10 @@ pub(super) fn canceled_wrongly(spoiled: &mut Spoiled) -> Option<()> {
 }
 
 pub(super) fn progress_early(spoiled: &mut Spoiled) -> Option<()> {
-    for at in spoiled.places() {
-        let Event::Watch(watch) = &spoiled.records[at].event else { continue };
-        if !matches!(watch.step, WatchStep::Progress(_)) {
-            continue;
-        }
-        let before = spoiled
-            .watch_steps(watch.watch)
-            .filter(|(place, step)| *place < at && matches!(step, WatchStep::Events(_)))
-            .map(|(place, _)| place)
-            .last();
-        let Some(before) = before else { continue };
-        let progress = spoiled.records[at].event.clone();
-        spoiled.records[at].event = std::mem::replace(&mut spoiled.records[before].event, progress);
-        return Some(());
-    }
-    None
+    spoiled.swap(|spoiled, at, watch, step| {
+        let WatchStep::Progress(_) = step else { return None };
+        spoiled.batches(watch).map(|(place, _)| place).filter(|place| *place < at).last()
+    })
 }
 
 pub(super) fn progress_above(spoiled: &mut Spoiled) -> Option<()> {
@@ -233,16 +190,9 @@ pub(super) fn install_repeats(spoiled: &mut Spoiled) -> Option<()> {
     )?;
     spoiled.start = install;
     spoiled.batch(|spoiled, at, watch, batch| {
-        let before = spoiled.watch_steps(watch).find_map(|(place, step)| match step {
-            WatchStep::Events(batch) if place < install => batch.events.first().cloned(),
-            _ => None,
-        });
-        match before.filter(|_| at > install && spoiled.open(watch).is_some_and(|open| open.member == 2)) {
-            Some(event) => {
-                batch.events.insert(0, event);
-                true
-            }
-            None => false,
-        }
+        let mut earlier = spoiled.batches(watch).filter(|(place, _)| *place < install);
+        let before = earlier.find_map(|(_, batch)| batch.events.first().cloned());
+        let fits = at > install && spoiled.open(watch).is_some_and(|open| open.member == 2);
+        before.filter(|_| fits).map(|event| batch.events.insert(0, event)).is_some()
     })
 }

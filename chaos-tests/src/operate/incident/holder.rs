@@ -9,10 +9,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::{Script, until_ok};
-use crate::history::admin::{self, register};
+use crate::history::admin::register;
 use crate::history::incident::{KEPT_LEASE, KeptLease};
 use crate::history::{Answer, Grant, KeepAlive, Lock, Range, Request, Revoke};
-use crate::operate::call::{RETRY_AFTER, note};
+use crate::operate::call::{RETRY_AFTER, note_json};
 use crate::traffic::etcd::{Seat, Session};
 
 const RENEWALS_PER_TTL: u32 = 8;
@@ -46,8 +46,7 @@ pub(super) async fn acquire_all(
         }
     };
     for holder in &holders {
-        let value = serde_json::to_string(&holder.kept)?;
-        note(&script.operator.recorder, admin::change([(register(KEPT_LEASE, script.fault), Some(value.as_str()))]));
+        note_json(&script.operator.recorder, register(KEPT_LEASE, script.fault), &holder.kept);
     }
     Ok(holders)
 }

@@ -24,11 +24,11 @@ use futures::stream::FuturesUnordered;
 use tokio::time::{sleep, timeout};
 
 use super::Operator;
-use super::call::{RETRY_AFTER, note, until_serving};
+use super::call::{RETRY_AFTER, note_json, until_serving};
 use super::members::leader;
 use crate::check::ELECTIONS_MAX;
 use crate::fault::Spec;
-use crate::history::admin::{self, register};
+use crate::history::admin::register;
 use crate::history::incident::{DEADLINE, Deadline, KEYS};
 use crate::history::{Answered, Figures, KeepAlive, Put, Range, Request};
 use crate::model::random::Random;
@@ -194,10 +194,8 @@ impl Script<'_> {
         }
     }
 
-    fn record(&self, deadline: &Deadline) -> Result<()> {
-        let value = serde_json::to_string(deadline)?;
-        note(&self.operator.recorder, admin::change([(register(DEADLINE, self.fault), Some(value.as_str()))]));
-        Ok(())
+    fn record(&self, deadline: &Deadline) {
+        note_json(&self.operator.recorder, register(DEADLINE, self.fault), deadline);
     }
 
     /// Sends the requests of a deadline until enough members have served them. Returns whether that was in time.
@@ -219,7 +217,7 @@ impl Script<'_> {
 
     /// Records a deadline and returns whether it is met.
     async fn meets(&self, deadline: &Deadline) -> Result<bool> {
-        self.record(deadline)?;
+        self.record(deadline);
         self.probe(deadline).await
     }
 
@@ -236,7 +234,7 @@ impl Script<'_> {
     /// Starts a member that has to serve or exit.
     async fn try_start(&self, member: usize, when: &str) -> Result<Start> {
         let deadline = Deadline { may_exit: true, ..self.deadline(&[member], START_TAKES + self.elections, when) };
-        self.record(&deadline)?;
+        self.record(&deadline);
         self.hosts.try_start(member).await?;
         tokio::select! {
             biased;

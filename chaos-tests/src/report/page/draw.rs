@@ -43,16 +43,13 @@ impl Bars {
 
 /// Bars for runs of equal states; state 0 is nothing.
 pub(super) fn runs(states: &[u8], state: u8, top: f64, height: f64) -> Bars {
-    let (mut bars, mut from) = (Bars::default(), None);
-    for (bin, is) in states.iter().map(|it| *it == state).chain([false]).enumerate() {
-        match (is, from) {
-            (true, None) => from = Some(bin),
-            (false, Some(begun)) => {
-                bars.add(bin_x(begun), bin_x(bin), top, height);
-                from = None;
-            }
-            _ => {}
+    let mut bars = Bars::default();
+    let mut from = 0;
+    for run in states.chunk_by(u8::eq) {
+        if run[0] == state {
+            bars.add(bin_x(from), bin_x(from + run.len()), top, height);
         }
+        from += run.len();
     }
     bars
 }

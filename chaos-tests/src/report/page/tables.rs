@@ -127,8 +127,7 @@ pub(super) fn made_of(facts: &Facts<'_>) -> Html {
     let plan = header.plan.as_ref().and_then(|plan| serde_json::to_string_pretty(plan).ok());
     let mut plan = plan.unwrap_or_else(|| "This history was recorded without a plan.".to_owned());
     if plan.len() > PLAN_BYTES_MAX {
-        let cut = (0..=PLAN_BYTES_MAX).rev().find(|at| plan.is_char_boundary(*at)).unwrap_or(0);
-        plan.truncate(cut);
+        plan.truncate(plan.floor_char_boundary(PLAN_BYTES_MAX));
         plan.push_str("\n…");
     }
     let records = count(facts.history.records().len() as u64);

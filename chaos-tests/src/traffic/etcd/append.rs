@@ -4,7 +4,7 @@
 //! written meanwhile. A list that is long is left for a new one.
 
 use super::Worker;
-use crate::history::{Answer, Compare, Put, Range, Relation, Request, TEXT_BYTES_MAX, Target, Txn};
+use crate::history::{Put, Request, TEXT_BYTES_MAX, Target};
 
 /// Lists in use at a time.
 const LISTS: u64 = 3;
@@ -16,8 +16,7 @@ pub(super) async fn work(worker: &mut Worker) {
     let mut generation = 0u64;
     loop {
         let key = format!("list/{generation}/{}", worker.random.below(LISTS));
-        let read = worker.session.ask(Request::Range(Range { key: key.clone(), ..Range::default() })).await;
-        let Some(Answer::Range(ranged)) = read.ok().map(|answered| answered.answer) else {
+        let Some(ranged) = worker.get(&key).await else {
             worker.rest().await;
             continue;
         };
@@ -29,12 +28,8 @@ pub(super) async fn work(worker: &mut Worker) {
         }
         let element = worker.value();
         let longer = if list.is_empty() { element } else { format!("{list},{element}") };
-        let txn = Txn {
-            compares: vec![Compare { key: key.clone(), is: Relation::Equal, to: Target::Mod(mod_revision) }],
-            success: vec![Request::Put(Put { key: key.clone(), value: longer, ..Put::default() })],
-            failure: vec![Request::Range(Range { key, ..Range::default() })],
-        };
-        worker.session.ask(Request::Txn(txn)).await;
+        let put = Put { key: key.clone(), value: longer, ..Put::default() };
+        worker.write_if(key, Target::Mod(mod_revision), Request::Put(put)).await;
         worker.rest().await;
     }
 }

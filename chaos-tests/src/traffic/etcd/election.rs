@@ -16,7 +16,7 @@ const NAME: &str = "election/0";
 
 pub(super) async fn work(worker: &mut Worker) {
     for number in 1i64.. {
-        let lease = (i64::try_from(worker.index).unwrap_or(0) + 1) * 1_000_000 + number;
+        let lease = worker.lease(number);
         if worker.session.ask(Request::Grant(Grant { lease, ttl: TTL })).await.revision().is_some() {
             let campaign = Campaign { name: NAME.to_owned(), lease, value: worker.value() };
             let told = worker.session.ask_within(Request::Campaign(campaign), WON_WITHIN).await;

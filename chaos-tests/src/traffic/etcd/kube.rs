@@ -4,7 +4,7 @@
 //! Source: kubernetes `staging/src/k8s.io/apiserver/pkg/storage/etcd3/store.go` (the requests' shapes).
 
 use super::Worker;
-use crate::history::{Answer, Compare, Delete, Put, Range, Relation, Request, Target, Txn};
+use crate::history::{Answer, Delete, Put, Range, Request, Target};
 
 const OBJECTS: u64 = 30;
 const PAGE: i64 = 10;
@@ -45,19 +45,12 @@ async fn list(worker: &mut Worker) {
 /// Get, then create, update or delete what was seen.
 async fn change(worker: &mut Worker) {
     let key = format!("{FIRST}ns{}/pod{}", worker.random.below(3), worker.random.below(OBJECTS / 3));
-    let get = Range { key: key.clone(), ..Range::default() };
-    let Some(answered) = worker.session.ask(Request::Range(get.clone())).await.ok() else { return };
-    let Answer::Range(ranged) = answered.answer else { return };
+    let Some(ranged) = worker.get(&key).await else { return };
     let seen = ranged.kvs.first().map_or(0, |kv| kv.mod_revision);
     let write = if seen != 0 && worker.random.chance(200) {
         Request::Delete(Delete { key: key.clone(), previous: true, ..Delete::default() })
     } else {
         Request::Put(Put { key: key.clone(), value: worker.value(), ..Put::default() })
     };
-    let txn = Txn {
-        compares: vec![Compare { key, is: Relation::Equal, to: Target::Mod(seen) }],
-        success: vec![write],
-        failure: vec![Request::Range(get)],
-    };
-    worker.session.ask(Request::Txn(txn)).await;
+    worker.write_if(key, Target::Mod(seen), write).await;
 }

@@ -13,7 +13,7 @@ const RENEW_EVERY: Duration = Duration::from_millis(400);
 
 pub(super) async fn work(worker: &mut Worker) {
     for number in 1i64.. {
-        let lease = (i64::try_from(worker.index).unwrap_or(0) + 1) * 1_000_000 + number;
+        let lease = worker.lease(number);
         life(worker, lease).await;
         worker.rest().await;
     }

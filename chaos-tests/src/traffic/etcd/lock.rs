@@ -7,9 +7,7 @@
 use std::time::Duration;
 
 use super::Worker;
-use crate::history::{
-    Answer, Compare, Grant, Held, KeepAlive, Lock, Put, Relation, Request, Revoke, Target, Txn, Unlock,
-};
+use crate::history::{Answer, Grant, Held, KeepAlive, Lock, Request, Revoke, Target, Unlock};
 
 /// How long a lock is waited for.
 const LOCK_WITHIN: Duration = Duration::from_secs(3);
@@ -27,7 +25,7 @@ const WRITES_MAX: u64 = 4;
 
 pub(super) async fn work(worker: &mut Worker) {
     for number in 1i64.. {
-        let lease = (i64::try_from(worker.index).unwrap_or(0) + 1) * 1_000_000 + number;
+        let lease = worker.lease(number);
         let name = format!("lock/{}", worker.random.below(LOCKS));
         if worker.session.ask(Request::Grant(Grant { lease, ttl: TTL })).await.revision().is_some() {
             let told = worker.session.ask_within(Request::Lock(Lock { name: name.clone(), lease }), LOCK_WITHIN).await;
@@ -56,9 +54,7 @@ pub(super) async fn guard(worker: &mut Worker, name: &str, held: &Held, lease: i
 }
 
 /// Writes the token and a value to the resource behind a lock or an election, if the owner key still exists.
-pub(super) fn fenced_write(name: &str, held: &Held, value: &str) -> Request {
-    let (key, value) = (format!("fenced/{name}"), format!("{}:{value}", held.token));
-    let owner = Compare { key: held.key.clone(), is: Relation::Equal, to: Target::Create(held.token) };
-    let put = Request::Put(Put { key, value, ..Put::default() });
-    Request::Txn(Txn { compares: vec![owner], success: vec![put], failure: Vec::new() })
+pub(crate) fn fenced_write(name: &str, held: &Held, value: &str) -> Request {
+    let put = Request::put(format!("fenced/{name}"), format!("{}:{value}", held.token));
+    Request::guarded(held.key.clone(), Target::Create(held.token), vec![put], Vec::new())
 }

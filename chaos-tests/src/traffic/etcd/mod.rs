@@ -31,6 +31,7 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use lock::fenced_write;
 pub(crate) use lull::Lull;
 pub(crate) use rate::Rate;
 pub(crate) use scope::Scope;
@@ -39,6 +40,7 @@ pub(crate) use standing::{Stage, Standing};
 pub(crate) use sweep::Sweeper;
 pub(crate) use watch::{Scribes, first_event};
 
+use crate::history::{Answer, Range, Ranged, Request, Target};
 use crate::model::random::Random;
 use crate::record::Recorder;
 
@@ -102,6 +104,22 @@ impl Worker {
     pub(crate) fn value(&mut self) -> String {
         self.values += 1;
         format!("v{}.{}", self.index, self.values)
+    }
+
+    /// An ID for its lease with this number, which no other worker has.
+    fn lease(&self, number: i64) -> i64 {
+        (i64::try_from(self.index).unwrap_or(0) + 1) * 1_000_000 + number
+    }
+
+    /// Reads one key; `None` if that fails.
+    async fn get(&mut self, key: &str) -> Option<Ranged> {
+        let read = self.session.ask(Request::Range(Range { key: key.to_owned(), ..Range::default() })).await;
+        if let Answer::Range(ranged) = read.ok()?.answer { Some(ranged) } else { None }
+    }
+
+    /// Sends a transaction: `write` if the key is as it was `seen`, and otherwise a read of it.
+    async fn write_if(&mut self, key: String, seen: Target, write: Request) {
+        self.session.ask(Request::guarded(key.clone(), seen, vec![write], vec![Request::get(key)])).await;
     }
 
     pub(crate) async fn rest(&self) {

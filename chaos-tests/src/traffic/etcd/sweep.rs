@@ -10,8 +10,8 @@ use fairlead_etcd_client::Error;
 use super::lock::fenced_write;
 use super::{Seat, Session, watch};
 use crate::history::{
-    Answer, Campaign, Compare, Delete, Grant, Held, KeepAlive, Lock, Put, Range, Relation, Request, Resign, Revoke,
-    Target, TimeToLive, Txn, Unlock,
+    Answer, Campaign, Delete, Grant, Held, KeepAlive, Lock, Put, Range, Request, Resign, Revoke, Target, TimeToLive,
+    Unlock,
 };
 use crate::record::Recorder;
 
@@ -75,12 +75,10 @@ impl Sweeper {
 
     async fn keys(&mut self) -> bool {
         let key = format!("sweep/{}", self.lease);
-        let put = |value: &str| {
-            Request::Put(Put { key: key.clone(), value: format!("{value}{}", self.lease), ..Put::default() })
-        };
-        let absent = Compare { key: key.clone(), is: Relation::Equal, to: Target::Version(0) };
-        let (create, update) = (Txn { compares: vec![absent], success: vec![put("t")], failure: Vec::new() }, put("p"));
-        let is_created = matches!(self.send(Request::Txn(create)).await, Some(Answer::Txn(txn)) if txn.succeeded);
+        let put = |value: &str| Request::put(key.clone(), format!("{value}{}", self.lease));
+        let create = Request::guarded(key.clone(), Target::Version(0), vec![put("t")], Vec::new());
+        let update = put("p");
+        let is_created = matches!(self.send(create).await, Some(Answer::Txn(txn)) if txn.succeeded);
         let Some(revision) = self.session.ask(update).await.revision() else { return false };
         let mut is_served = is_created;
         for (revision, serializable) in [(revision, false), (0, false), (0, true)] {

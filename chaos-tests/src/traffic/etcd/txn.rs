@@ -1,7 +1,7 @@
 //! Compare-and-swap by revision or by value, and transactions that write, read and delete several keys at once.
 
 use super::Worker;
-use crate::history::{Answer, Compare, Delete, KeyValue, Put, Range, Relation, Request, Target, Txn};
+use crate::history::{Compare, Delete, KeyValue, Put, Range, Relation, Request, Target, Txn};
 
 const KEYS: u64 = 6;
 
@@ -19,9 +19,7 @@ pub(super) async fn work(worker: &mut Worker, old: bool) {
 
 /// Reads, then writes if nobody has written meanwhile.
 async fn swap(worker: &mut Worker, key: String) {
-    let read = worker.session.ask(Request::Range(Range { key: key.clone(), ..Range::default() })).await;
-    let Some(answered) = read.ok() else { return };
-    let Answer::Range(ranged) = answered.answer else { return };
+    let Some(ranged) = worker.get(&key).await else { return };
     let seen: Option<&KeyValue> = ranged.kvs.first();
     let to = match seen {
         Some(kv) if worker.random.chance(300) => Target::Value(kv.value.clone()),
@@ -29,12 +27,7 @@ async fn swap(worker: &mut Worker, key: String) {
         _ => Target::Mod(seen.map_or(0, |kv| kv.mod_revision)),
     };
     let put = Put { key: key.clone(), value: worker.value(), ..Put::default() };
-    let txn = Txn {
-        compares: vec![Compare { key: key.clone(), is: Relation::Equal, to }],
-        success: vec![Request::Put(put)],
-        failure: vec![Request::Range(Range { key, ..Range::default() })],
-    };
-    worker.session.ask(Request::Txn(txn)).await;
+    worker.write_if(key, to, Request::Put(put)).await;
 }
 
 /// Two keys change together, and the transaction reads what it has written.

@@ -9,6 +9,7 @@ use fairlead_plane_run::Target;
 use fairlead_plane_subject::{
     BUILTINS, Error, Outcome, Perturbation, Report, RunOptions, Session, Settings, Summary, Workload,
 };
+use fairlead_store::base::shell::quoted;
 use fairlead_store_cli::chaos::play::{Places, until_interrupted};
 use fairlead_store_cli::chaos::{INCONCLUSIVE, INTERRUPTED, PRECONDITION, USAGE, Usage, VIOLATED};
 
@@ -43,12 +44,6 @@ pub(super) struct Args {
     /// Number of clusters that run at a time, each with its own process of the subject [default: 1]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..=32))]
     jobs: Option<u8>,
-}
-
-/// A word for a POSIX shell.
-fn quoted(word: &str) -> String {
-    let is_plain = !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "_-./:=,".contains(c));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 impl Args {

@@ -12,6 +12,7 @@ use fairlead_typed::core_v1::{Node, Pod};
 use fairlead_typed::{Kind as _, ResourceKind};
 
 use super::plane::{Part, Plane};
+use crate::role::report::aligned;
 
 /// How long to wait for the API. On a busy machine a late response must not be taken for an outage.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
@@ -29,14 +30,8 @@ impl Table {
     /// For people; `None` without rows.
     fn text(&self) -> Option<String> {
         let header: Vec<String> = self.columns.iter().map(|column| (*column).to_owned()).collect();
-        let rows = || std::iter::once(&header).chain(&self.rows);
-        let width = |column: usize| rows().map(|row| row[column].chars().count()).max().unwrap_or(0) + 3;
-        let line = |row: &Vec<String>| {
-            let cells: String =
-                row.iter().enumerate().map(|(column, cell)| format!("{cell:<0$}", width(column))).collect();
-            format!("\n  {}", cells.trim_end())
-        };
-        (!self.rows.is_empty()).then(|| rows().map(line).collect())
+        let rows = [&[header][..], &self.rows].concat();
+        (!self.rows.is_empty()).then(|| aligned(&rows, 3, usize::MAX).map(|line| format!("\n  {line}")).collect())
     }
 
     /// For programs: a line for each row.

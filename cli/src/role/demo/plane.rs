@@ -79,7 +79,7 @@ impl Child for Part {
             .map_err(|source| Error::Spawn { program: "this program's own file".to_owned(), source })?;
         let mut command = Command::new(program);
         command.arg(self.component.command()).args(&self.words);
-        self.process.spawn(command, |_| {}, || {})
+        self.process.spawn(command, None)
     }
 }
 

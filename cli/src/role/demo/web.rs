@@ -40,8 +40,9 @@ impl Web {
             anyhow::Ok(cluster.with_apiservers(apiservers.collect()))
         });
         let files = cluster.certificates().map(|certificates| certificates.client_files());
-        let mut settings =
-            dashboard::settings(kubernetes.transpose()?, Some(Access::new(cluster.client_urls(), files)))?;
+        let (ca, pair) = files.map(|[ca, certificate, key]| (ca, (certificate, key))).unzip();
+        let store = Access::new(cluster.client_urls(), ca, pair);
+        let mut settings = dashboard::settings(kubernetes.transpose()?, Some(store))?;
         let (demo, commands) = Demo::channel();
         settings.demo = Some(Arc::clone(&demo));
         let dashboard = dashboard::bind(settings, 0).await?;

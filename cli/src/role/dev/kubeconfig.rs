@@ -10,6 +10,8 @@ use anyhow::{Context as _, bail, ensure};
 use fairlead_files::PRIVATE;
 use serde_json::{Value, json};
 
+use crate::role::process::complain;
+
 const LISTS: [&str; 3] = ["clusters", "users", "contexts"];
 const CURRENT: &str = "current-context";
 
@@ -145,7 +147,7 @@ impl Installed {
 impl Drop for Installed {
     fn drop(&mut self) {
         if let Err(error) = self.remove() {
-            super::complain(format_args!("cannot remove the cluster from {}: {error:#}", self.before.path.display()));
+            complain(format_args!("cannot remove the cluster from {}: {error:#}", self.before.path.display()));
         }
     }
 }

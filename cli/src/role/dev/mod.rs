@@ -26,7 +26,7 @@ use fairlead_testing::{Builder, NodeWaiter, TestCluster, node_name};
 use futures::future::try_join_all;
 use tokio_util::sync::CancellationToken;
 
-use super::process::{complain, logging, raise_open_files_limit};
+use super::process::{exit_code, logging, raise_open_files_limit};
 use crate::telemetry::{self, LogOutput};
 use guard::Guard;
 use kubeconfig::Installed;
@@ -79,13 +79,7 @@ pub(crate) struct Args {
 
 /// Runs the cluster until a signal.
 pub(crate) fn run(args: &Args) -> ExitCode {
-    match prepare_and_serve(args) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            complain(format_args!("{error:#}"));
-            ExitCode::FAILURE
-        }
-    }
+    exit_code(prepare_and_serve(args).map(|()| 0))
 }
 
 /// The cluster goes on if its output is no longer read.
@@ -112,8 +106,7 @@ fn prepare_and_serve(args: &Args) -> anyhow::Result<()> {
     let image_flags = image_flags(args)?;
     args.kubeconfig.as_deref().map(kubeconfig::check).transpose()?;
 
-    let tasks =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
+    let tasks = super::component::local_runtime()?;
     let shutdown = CancellationToken::new();
     let signals = tasks.block_on(async { Signals::listen() })?;
     tasks.spawn(obey_signals(signals, shutdown.clone()));
@@ -328,10 +321,10 @@ async fn dashboard(
     cluster: &TestCluster,
     datastore: Option<Datastore>,
 ) -> anyhow::Result<fairlead_dashboard::Dashboard> {
-    let (url, tls) = cluster.store().clone();
+    let (url, [ca, certificate, key]) = cluster.store().clone();
     let store = match datastore {
-        Some(datastore) => Access::with_files(datastore.endpoints, datastore.ca, datastore.identity),
-        None => Access::new(vec![url], Some(tls)),
+        Some(datastore) => Access::new(datastore.endpoints, datastore.ca, datastore.identity),
+        None => Access::new(vec![url], Some(ca), Some((certificate, key))),
     };
     let settings =
         super::dashboard::settings(Some(super::dashboard::of_kubeconfig(cluster.kubeconfig())?), Some(store))?;

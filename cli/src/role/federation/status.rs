@@ -5,6 +5,8 @@ use fairlead_explain::text::printable;
 use fairlead_federation_api::{Member, ObjectId, Placed, Status};
 use fairlead_inspect::Flags;
 
+use crate::role::report::aligned;
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// One object, such as deployment/web. Default: the members, and the objects of all namespaces or of --namespace.
@@ -21,14 +23,7 @@ fn table(header: &str, rows: Vec<Vec<String>>) -> String {
     let all = [header.split(' ').map(String::from).collect()].into_iter().chain(rows);
     let all: Vec<Vec<String>> =
         all.map(|row: Vec<String>| row.iter().map(|cell| printable(cell).to_string()).collect()).collect();
-    let widths: Vec<_> =
-        (0..all[0].len()).map(|at| all.iter().map(|row| row[at].chars().count()).max().unwrap_or(0)).collect();
-    let line = |row: &Vec<String>| {
-        let cells: Vec<_> =
-            row.iter().zip(&widths).map(|(cell, width)| format!("{cell:0$}", (*width).min(300))).collect();
-        format!("{}\n", cells.join("  ").trim_end())
-    };
-    all.iter().filter(|_| all.len() > 1).map(line).collect()
+    aligned(&all, 2, 300).filter(|_| all.len() > 1).map(|line| line + "\n").collect()
 }
 
 fn member_row(member: &Member) -> Vec<String> {

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fairlead_assembly::{Component, PairFiles};
-use fairlead_pki::files::{self, PRIVATE, PUBLIC};
+use fairlead_files::PRIVATE;
+use fairlead_pki::files::{self, PUBLIC};
 use fairlead_pki::{Credentials, Subject, generate_key, kubeconfig};
 
 use super::Machine;

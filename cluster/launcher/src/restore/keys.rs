@@ -5,7 +5,7 @@ use std::path::Path;
 
 use fairlead_api::body::{self, Form};
 use fairlead_api::json::Unknown;
-use fairlead_pki::files::PRIVATE;
+use fairlead_files::PRIVATE;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::ConfigMap;
 

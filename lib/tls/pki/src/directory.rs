@@ -6,11 +6,12 @@ use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use fairlead_files::PRIVATE;
 use fairlead_tls::Certificate;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::authority::self_signed;
-use crate::files::{self, PRIVATE, PUBLIC};
+use crate::files::{self, PUBLIC};
 use crate::{Authority, During as _, Error, Pair, Subject, generate_key};
 
 /// The common name of all members of a store, for `--peer-cert-allowed-cn`.

@@ -9,8 +9,6 @@ use fairlead_files::parent;
 
 use crate::{During as _, Error};
 
-/// The mode of keys, tokens and kubeconfigs.
-pub const PRIVATE: u32 = 0o600;
 /// The mode of certificates.
 pub const PUBLIC: u32 = 0o644;
 

@@ -8,7 +8,6 @@ use fairlead_chaos_tests::run;
 use super::{reject_plane_history, say, status};
 
 #[derive(Debug, clap::Args)]
-#[non_exhaustive]
 pub struct Args {
     /// The history file to check.
     pub history: PathBuf,

@@ -6,7 +6,6 @@ use fairlead_chaos_tests::fault::ledger::{Undo, undo_abandoned};
 use super::play::Places;
 
 #[derive(Debug, clap::Args)]
-#[non_exhaustive]
 pub struct Args {
     /// Clean up after killed runs instead of checking the machine.
     #[arg(long)]

@@ -7,7 +7,6 @@ use fairlead_chaos_tests::fault::NAMES;
 use fairlead_chaos_tests::scenario::{ALIASES, ALL, How, PROFILES};
 
 #[derive(Debug, clap::Args)]
-#[non_exhaustive]
 pub struct Args {
     /// What to list; everything by default.
     #[arg(value_enum)]
@@ -15,7 +14,6 @@ pub struct Args {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-#[non_exhaustive]
 pub enum What {
     Profiles,
     Scenarios,

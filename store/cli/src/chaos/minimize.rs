@@ -25,7 +25,6 @@ pub const SMALLER_PLANE: &str = "min.plane.jsonl";
 const TRIED: &str = "try.jsonl";
 
 #[derive(Debug, clap::Args)]
-#[non_exhaustive]
 pub struct Args {
     /// The history of a run with a violation, or a directory that contains one.
     #[arg(value_name = "HISTORY|DIR")]
@@ -72,7 +71,6 @@ pub fn reduce(args: &Args, path: &Path, Violation { history, broken }: &Violatio
 }
 
 /// A history, and the guarantee that it violates.
-#[non_exhaustive]
 pub struct Violation {
     history: Box<History>,
     broken: Judged,

@@ -107,7 +107,6 @@ pub fn failed(error: &anyhow::Error) -> u8 {
 /// A command line that clap cannot know to be wrong.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-#[non_exhaustive]
 pub struct Usage(String);
 
 impl Usage {

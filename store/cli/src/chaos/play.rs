@@ -10,7 +10,6 @@ use fairlead_chaos_tests::run::{self, Options, Plan, Ran};
 use super::cache;
 
 /// Where things of a command go.
-#[non_exhaustive]
 pub struct Places {
     pub out: PathBuf,
     pub cache: PathBuf,

@@ -14,7 +14,6 @@ use super::{Usage, reject_plane_history, say, skip_plane_history, status};
 const INDEX: &str = "index.html";
 
 #[derive(Debug, clap::Args)]
-#[non_exhaustive]
 pub struct Args {
     /// A history file, or a directory of histories.
     #[arg(value_name = "HISTORY|DIR")]

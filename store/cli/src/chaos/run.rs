@@ -28,7 +28,6 @@ const CONTROL: &str = "etcd";
 const ENDPOINTS_RATE: u32 = 200;
 
 #[derive(Debug, clap::Args)]
-#[non_exhaustive]
 pub struct Args {
     /// Scenarios and profiles: see `chaos list`; `soak` with --for.
     #[arg(required_unless_present_any = ["etcdctl", "external-options", "length"], value_name = "SCENARIO|PROFILE")]
@@ -64,7 +63,6 @@ pub struct Args {
 }
 
 #[derive(Debug, clap::Args)]
-#[non_exhaustive]
 pub struct ReplayArgs {
     /// The history file of the run to repeat.
     pub history: PathBuf,

@@ -63,7 +63,6 @@ pub(super) fn plan(name: &str, seed: u64, candidate: &Candidate, upgrade_from: O
 pub type Reports = Vec<(Files, Summary)>;
 
 /// Runs scenarios on one target, and collects their reports.
-#[non_exhaustive]
 pub struct Runner<'a> {
     candidate: &'a Candidate,
     upgrade_from: Option<&'a Path>,

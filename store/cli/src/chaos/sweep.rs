@@ -23,7 +23,6 @@ Exit status:
   130  interrupted by Ctrl-C or SIGTERM; the same command resumes";
 
 #[derive(Debug, clap::Args)]
-#[non_exhaustive]
 pub struct Args {
     /// What to raise: `store` for all of round-trip, follower-sync, leader-sync, all-syncs and leader-pause, or some of these.
     #[arg(index = 1, default_value = "store", value_name = "CONDITION")]

@@ -31,7 +31,7 @@ pub trait Child {
 
 impl Child for Member {
     fn supervised(&self) -> &Supervised {
-        self.process()
+        self
     }
 
     fn launch(&self) -> Result<(), Error> {

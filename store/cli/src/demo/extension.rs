@@ -13,7 +13,6 @@ use super::{Actor, Screen, Stats};
 
 /// The faults that have been injected, as a load balancer's health checks would see them.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Faults {
     /// Clients and servers between which nothing passes.
     pub cut: BTreeSet<(String, String)>,

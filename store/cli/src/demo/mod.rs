@@ -40,7 +40,6 @@ pub use workload::Stats;
 /// If its input or output is a pipe, it prints one line per event, starting with `ok` or `fail`, reads commands from
 /// standard input, and runs until SIGTERM.
 #[derive(Clone, Debug, clap::Args)]
-#[non_exhaustive]
 pub struct Args {
     /// Keep data and logs in this directory, which must be empty or not exist.
     #[arg(long, value_name = "DIR")]

@@ -22,7 +22,6 @@ const LIVE_COLUMNS_MAX: usize = 79;
 /// Takes whether something succeeded, what it was, and the details.
 type Mirror = Box<dyn Fn(bool, &str, &str)>;
 
-#[non_exhaustive]
 pub struct Screen<W = io::Stdout> {
     out: W,
     interactive: bool,

@@ -14,7 +14,6 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 const STARTING_ANSWER_WITHIN: Duration = Duration::from_millis(500);
 
 /// A client of each member, by name.
-#[non_exhaustive]
 pub struct Clients(Vec<(String, Client)>);
 
 impl Clients {
@@ -105,7 +104,6 @@ impl Row {
 }
 
 /// All members at one time.
-#[non_exhaustive]
 pub struct Report {
     pub(crate) rows: Vec<Row>,
     /// Directed links that carry nothing.

@@ -36,7 +36,6 @@ struct Shown {
     succeeded: u64,
 }
 
-#[non_exhaustive]
 pub struct Stats {
     begun: Instant,
     succeeded: AtomicU64,

@@ -1,7 +1,5 @@
 //! The texts of `--help` and `--version`.
 
-use std::fmt::Write as _;
-
 use fairlead_store::base::config::ETCD_VERSION;
 
 use super::environment::variable;
@@ -41,19 +39,15 @@ pub(crate) fn usage_with_commands(program: &str, commands: &str) -> String {
         variable("data-dir")
     );
     for section in SECTIONS {
-        put(&mut text, format_args!("\n{}:\n", section.title));
+        text += &format!("\n{}:\n", section.title);
         for flag in section.flags {
             let default = if flag.default.is_empty() { String::new() } else { format!(" '{}'", flag.default) };
             let effect = match flag.effect {
                 Effect::Full => String::new(),
                 Effect::Inert(reason) => format!(" [no effect: {reason}]"),
             };
-            put(&mut text, format_args!("  --{}{default}\n    {}{effect}\n", flag.name, flag.help));
+            text += &format!("  --{}{default}\n    {}{effect}\n", flag.name, flag.help);
         }
     }
     wrap(&text)
-}
-
-fn put(text: &mut String, line: std::fmt::Arguments<'_>) {
-    text.write_fmt(line).expect("writing to a string cannot fail");
 }

@@ -11,7 +11,6 @@ use crate::telemetry::Rotation;
 
 /// Where logs go and how they look.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Logging {
     pub(crate) level: LogLevel,
     pub(crate) format: LogFormat,
@@ -36,7 +35,6 @@ pub(crate) enum LogFormat {
 
 /// Where lines go.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum LogOutput {
     /// Standard error.
     Stderr,

@@ -27,7 +27,6 @@ const FIRST_MODE: u32 = 0o600;
 
 /// When a log file is rotated, and what becomes of its backups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Rotation {
     pub(crate) bytes_max: u64,
     pub(crate) age_max: Option<Duration>,

@@ -197,7 +197,7 @@ impl Subject {
             self.keys,
             self.replayed
         );
-        Ok(Seen { ready, start_bytes, warm_bytes: cpu::resident_bytes(pid(member)?)? })
+        Ok(Seen { ready, start_bytes, warm_bytes: cpu::status_bytes(pid(member)?, "VmRSS")? })
     }
 }
 

@@ -3,6 +3,7 @@
 use fairlead_api::object::Object;
 use fairlead_client::rest::{Event as Change, WatchOptions};
 use fairlead_client::typed::resource;
+use fairlead_explain::why;
 use fairlead_inspect::Target;
 use fairlead_typed::core_v1::Event;
 use fairlead_typed::{Instant, Kind as _};
@@ -20,9 +21,7 @@ const EVENTS_SHOWN_MAX: usize = 20;
 const NO_EVENTS: &str = "No recent Events.";
 
 pub(crate) fn last_seen(object: &Object) -> Option<Instant> {
-    let event = Event::from_ref(object);
-    let repeated = event.series().and_then(|series| series.last_observed_time());
-    repeated.or(event.last_timestamp()).or(event.event_time()).or(object.creation_timestamp())
+    why::last_seen(Event::from_ref(object))
 }
 
 pub(super) fn subject(event: &Event) -> Html {

@@ -30,7 +30,7 @@ pub(super) fn health(report: &Report) -> Health {
         Verdict::Healthy => Tone::Ok,
         Verdict::Progressing => Tone::Lead,
         Verdict::Gone | Verdict::Unchecked => Tone::Soft,
-        _ => Tone::Warn,
+        Verdict::Unknown | Verdict::Suspect => Tone::Warn,
     };
     Health { tone, text: report.reason.to_string() }
 }

@@ -21,7 +21,6 @@ const DELAY_MIN: u64 = 20_000;
 
 /// A span of time in one component.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Hop {
     /// Such as `apiserver`, `store` or `scheduler`.
     pub component: String,

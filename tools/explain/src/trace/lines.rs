@@ -17,7 +17,6 @@ const INDENT_MAX: usize = 16;
 
 /// One line of the tree. Its text is not escaped.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Line {
     /// The indentation.
     pub depth: usize,

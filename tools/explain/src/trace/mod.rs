@@ -23,7 +23,6 @@ const INFERENCE_AGE_MAX: u64 = 60_000_000;
 /// Why a write is in the trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub enum Link {
     /// The trace starts with it.
     Root,
@@ -38,7 +37,6 @@ pub enum Link {
 /// One write of a trace.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Write {
     /// The journal's entry.
     pub entry: Entry,
@@ -59,7 +57,6 @@ pub struct Write {
 /// A change and its effects. Times are microseconds since 1970. Its strings are not escaped.
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Trace {
     /// When the first request arrived.
     pub start: u64,
@@ -77,7 +74,6 @@ pub struct Trace {
 
 /// What a write is expected to lead to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Awaited {
     /// A new pod becomes Ready.
     Ready,

@@ -56,7 +56,7 @@ pub(super) fn field(name: &str, value: &str) -> String {
 }
 
 /// When an Event last occurred, in either API's fields.
-pub(super) fn last_seen(event: &Event) -> Option<Instant> {
+pub fn last_seen(event: &Event) -> Option<Instant> {
     let series = event.series().and_then(|series| series.last_observed_time());
     series.or(event.last_timestamp()).or(event.event_time()).or(event.creation_timestamp())
 }

@@ -11,7 +11,6 @@ use super::{Connection, Context, Report, Risk, Verdict, connection, deletion, ex
 
 /// A read that a rule needs. A `resource` is spelled as for kubectl, and an empty `namespace` means all.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the fields are described above")]
 pub enum Query {
     /// One object; none if it does not exist.
@@ -44,7 +43,6 @@ pub enum Query {
 
 /// The result of a [`Query`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Fact {
     /// The objects found.
     Objects(Vec<Object>),

@@ -12,7 +12,6 @@ use crate::text::shell_word;
 
 /// The name of an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the fields are Kubernetes' own")]
 pub struct Reference {
     pub group: String,
@@ -62,7 +61,6 @@ impl fmt::Display for Reference {
 /// The worst that a fix may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub enum Risk {
     /// It changes nothing.
     ReadOnly,
@@ -83,7 +81,6 @@ pub enum Risk {
 /// What the rules say once a fix is applied to the facts. A fix that fails this check is not offered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub enum Check {
     /// The cause is gone, and nothing else that was read breaks.
     Passed,
@@ -95,7 +92,6 @@ pub enum Check {
 
 /// A change that may cure an object, or a command that shows more.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Fix {
     /// kubectl with the flags that select the cluster.
     pub cluster: String,

@@ -46,11 +46,13 @@ use fairlead_typed::{Entries, Kind};
 
 pub use connection::Connection;
 use context::Context;
+pub use context::last_seen;
 pub use facts::{Fact, Facts, Query};
 pub use fix::{Check, Fix, Reference, Risk};
 pub use report::{Finding, Report, Verdict};
 pub use survey::Survey;
 pub use upgrade::Upgrade;
+pub use volumes::claim_names;
 
 /// Applies the rules for an object's kind.
 fn examine(cx: &Context, object: &Object) -> Option<Report> {

@@ -14,7 +14,6 @@ const LINE_MAX: usize = 1000;
 /// What is known about an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub enum Verdict {
     /// Something is wrong, and the root cause is known.
     Problem,
@@ -57,7 +56,6 @@ impl Verdict {
 
 /// An object of a namespace or cluster that is not known to be healthy.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Finding {
     /// The object.
     pub object: Reference,
@@ -67,7 +65,6 @@ pub struct Finding {
 
 /// An explanation. Its strings hold no control characters.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// What is known.
     pub verdict: Verdict,

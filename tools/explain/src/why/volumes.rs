@@ -15,7 +15,8 @@ use super::{
 pub(super) const PROVISIONING: &str = "Provisioning";
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
-pub(super) fn claim_names(pod: &Pod) -> impl Iterator<Item = String> {
+/// The claims that a pod's volumes use.
+pub fn claim_names(pod: &Pod) -> impl Iterator<Item = String> {
     pod.spec().volumes().iter().filter_map(|volume| match volume.persistent_volume_claim() {
         Some(source) => Some(source.claim_name().to_owned()),
         None => volume.ephemeral().map(|_| format!("{}-{}", pod.name(), volume.name())),

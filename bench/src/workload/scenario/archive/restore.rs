@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use fairlead_chaos_tests::cluster::process::{Config, Member};
-use fairlead_chaos_tests::traffic::cpu::peak_resident_bytes;
+use fairlead_chaos_tests::traffic::cpu::status_bytes;
 use tokio::time::{Instant, timeout};
 
 use super::{Archiving, ratio};
@@ -73,7 +73,7 @@ async fn restore(archiving: &Archiving, member: &Member) -> Result<Sample, Error
     let mut exit = std::pin::pin!(child.wait_with_output());
     let output = loop {
         // A process that has just exited has no peak to read.
-        peak = peak.max(peak_resident_bytes(pid).ok());
+        peak = peak.max(status_bytes(pid, "VmHWM").ok());
         if let Ok(output) = timeout(SAMPLE_EVERY, &mut exit).await {
             break output.map_err(|error| failed(&error))?;
         }

@@ -145,7 +145,7 @@ impl Balancer {
     pub(crate) async fn start(&self, store: &process::Cluster, client: &RawClient) -> Result<(), Error> {
         let mut command = Command::new(&self.program);
         command.arg("-db").arg("-f").arg(&self.files[0]).arg("-f").arg(&self.files[1]);
-        store.spawn_beside(&self.process, command).during("start haproxy")?;
+        self.process.spawn(command, Some(store.roster())).during("start haproxy")?;
         let is_alive = || self.process.state() != State::Stopped;
         if until_serving(client, self.port.address().into(), READYZ_EVERY, is_alive).await {
             return Ok(());

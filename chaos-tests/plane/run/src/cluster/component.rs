@@ -8,6 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fairlead_chaos_tests::cluster::process::{self, Port, State, Supervised};
+use fairlead_chaos_tests::traffic::cpu::status_field;
 use fairlead_plane_history::{Memory, Process, ProcessInfo, ProcessStep};
 
 use super::Recorder;
@@ -90,7 +91,7 @@ impl Component {
         let mut command = self.program.command();
         command.args(&self.flags).envs(self.env.iter().map(|(name, value)| (name, value)));
         self.record(ProcessStep::Start(Box::new(self.info.clone())));
-        store.spawn_beside(&self.process, command).during(format_args!("start {}", self.name()))?;
+        self.process.spawn(command, Some(store.roster())).during(format_args!("start {}", self.name()))?;
         life.is_started = true;
         Ok(true)
     }
@@ -157,7 +158,7 @@ impl Component {
 
     /// A field of `/proc/PID/status`.
     pub(crate) fn status(&self, field: &str) -> Option<String> {
-        status_field(self.process.pid().filter(|_| self.process.state() != State::Stopped)?, field)
+        status_field(self.process.pid().filter(|_| self.process.state() != State::Stopped)?, field).ok()
     }
 
     pub(super) fn sample_memory(&self) {
@@ -172,12 +173,6 @@ impl Component {
         let lines: Vec<&str> = log.lines().collect();
         lines[lines.len().saturating_sub(8)..].iter().map(|line| format!("\n  {line:.300}")).collect()
     }
-}
-
-/// A field of `/proc/PID/status`.
-pub(crate) fn status_field(pid: u32, field: &str) -> Option<String> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    status.lines().find_map(|line| Some(line.strip_prefix(field)?.strip_prefix(':')?.trim().to_owned()))
 }
 
 /// The first line of a log, from an offset on, that reports a panic.

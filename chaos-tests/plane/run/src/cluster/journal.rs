@@ -51,7 +51,7 @@ impl Journals {
     }
 
     /// How often the node's runtime has begun to hang.
-    pub fn hangs(&self, node: &str) -> u64 {
+    pub(crate) fn hangs(&self, node: &str) -> u64 {
         self.nodes.get(node).map_or(0, |journal| journal.hangs)
     }
 

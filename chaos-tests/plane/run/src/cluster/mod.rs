@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use fairlead_chaos_tests::cluster::process::{self, Supervised};
+use fairlead_chaos_tests::cluster::process;
 use fairlead_chaos_tests::run::Host;
 use fairlead_client::rest::{self, Source};
 use fairlead_plane_history::{Event, Header, Key, Object, Phase, Process, ProcessInfo, ProcessStep, Role};
@@ -37,7 +37,7 @@ use tokio::time::{Instant, sleep};
 
 pub(crate) use balancer::{BALANCER, Balancer, Balancing};
 pub use component::Component;
-pub(crate) use component::{find_panic, status_field};
+pub(crate) use component::find_panic;
 pub(crate) use flags::MANIFESTS;
 pub use journal::Journals;
 pub(crate) use journal::STATIC_POD;
@@ -283,11 +283,6 @@ impl Cluster {
         let component = self.component(name)?;
         component.spawn(self.store())?;
         self.wait_until_serving(component).await
-    }
-
-    /// A place for another process, which is killed with the cluster and logs to its directory.
-    pub fn beside(&self, name: &str) -> Supervised {
-        self.store().beside(name, ANY_LINE, READY_WITHIN)
     }
 
     /// Waits until all earlier writes are recorded, and returns the store's revision, which this raises by one.

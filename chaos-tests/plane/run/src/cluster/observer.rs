@@ -3,12 +3,12 @@
 //! Each member is watched, and the first to deliver a revision wins, so a member that is paused or cut off delays nothing.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use fairlead_etcd_client::mvccpb::event::EventType;
 use fairlead_etcd_client::{Client, Options, Update, kv, mvccpb};
-use fairlead_plane_history::{Change, Event, Key, Object, Restore};
+use fairlead_plane_history::{Change, Event, Key, Object, Restore, lock};
 use fairlead_plane_proxy::{decode, digest, stored_content};
 use fairlead_plane_workload::FLOOD_KEYS;
 use fairlead_task::SpawnBoxed as _;
@@ -42,10 +42,6 @@ pub struct Observer {
     recorder: Recorder,
     state: Arc<Mutex<State>>,
     watches: tokio::sync::Mutex<JoinSet<()>>,
-}
-
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Observer {

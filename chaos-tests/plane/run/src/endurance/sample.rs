@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fairlead_chaos_tests::cluster::process::Supervised;
+use fairlead_chaos_tests::traffic::cpu::status_field;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::growth::Sample;
 use crate::Cluster;
-use crate::cluster::{status_field, until};
+use crate::cluster::until;
 use crate::target::Kind;
 
 /// Precedes the number in the line that a component logs at SIGUSR2.
@@ -22,7 +23,7 @@ const LOG_BYTES: u64 = 40 << 20;
 
 /// Each process, with the directory of its data. Its log and the fake runtime's journal belong to the harness.
 pub(super) fn processes(cluster: &Cluster) -> Vec<(&Supervised, PathBuf)> {
-    let members = cluster.store().members().iter().map(|member| (member.process(), member.data_dir().to_owned()));
+    let members = cluster.store().members().iter().map(|member| (&**member, member.data_dir().to_owned()));
     let components = cluster.components().iter().map(|component| {
         let suffix = if component.kind == Kind::Apiserver { ".changes" } else { "" };
         (component.process(), cluster.dir().join(format!("{}{suffix}", component.name())))
@@ -42,7 +43,7 @@ fn disk_bytes(directory: &Path) -> u64 {
 /// `None` if the program does not report its tasks.
 async fn tasks(pid: u32, log: &Path) -> Option<u64> {
     // The signal would kill a program that does not catch it.
-    let caught = u64::from_str_radix(&status_field(pid, "SigCgt")?, 16).ok()?;
+    let caught = u64::from_str_radix(&status_field(pid, "SigCgt").ok()?, 16).ok()?;
     if caught & (1 << (Signal::SIGUSR2 as u32 - 1)) == 0 {
         return None;
     }
@@ -60,7 +61,7 @@ async fn tasks(pid: u32, log: &Path) -> Option<u64> {
 
 /// Samples a process. `files` has its log and the directory of its data.
 pub(super) async fn sample(seconds: u64, pid: u32, files: Option<(&Path, &Path)>) -> Sample {
-    let number = |field| status_field(pid, field)?.trim_end_matches(" kB").parse::<u64>().ok();
+    let number = |field| status_field(pid, field).ok()?.trim_end_matches(" kB").parse::<u64>().ok();
     let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).ok().map(|entries| entries.count() as u64);
     let (tasks, disk) = match files {
         Some((log, data)) => (tasks(pid, log).await, Some(disk_bytes(data) >> 10)),

@@ -10,7 +10,7 @@ use std::time::Duration;
 use fairlead_chaos_tests::external::Table;
 use fairlead_plane_history::{Content, Event, Fault, FaultStep, Phase, Record, Recording, WatchStep};
 
-use super::context::{Context, fault_start};
+use super::context::{Context, fault_start, partial};
 use super::observer::Timed;
 use crate::Error;
 use crate::error::During as _;
@@ -28,7 +28,7 @@ type Line = (u64, Event, Content);
 pub(super) fn write(context: &Context, observed: Observed) -> Result<(Table, bool), Error> {
     context.recorder.record(Phase::End);
     context.recorder.finish().during("write the history")?;
-    let mut recording = Recording::open(&context.partial()).during("read the history")?;
+    let mut recording = Recording::open(&partial(&context.history)).during("read the history")?;
     merge(&mut recording, observed, &context.server);
     let written = File::create(&context.history).and_then(|file| recording.write(BufWriter::new(file)));
     written.during(format_args!("write {}", context.history.display()))?;

@@ -8,9 +8,9 @@ use std::sync::Mutex;
 
 use fairlead_api::object::Object;
 use fairlead_client::rest;
+use fairlead_plane_history::lock;
 use futures::future::BoxFuture;
 
-use super::context::lock;
 use super::observer::revision_of;
 
 /// A list at an exact revision.

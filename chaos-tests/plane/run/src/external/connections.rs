@@ -12,11 +12,12 @@ use std::time::Duration;
 
 use fairlead_chaos_tests::external::{Probe, Subject as _};
 use fairlead_client::rest::{self, Client, Pipe};
+use fairlead_plane_history::lock;
 use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::context::{Context, PROBE, REQUEST_TIME_MAX, connect, lock};
+use super::context::{Context, PROBE, REQUEST_TIME_MAX, connect};
 use crate::Error;
 
 /// How long a connection has to show that it serves, when the probes are stuck.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use fairlead_api::object::Object;
@@ -13,7 +13,8 @@ use fairlead_client::rate::Bucket;
 use fairlead_client::rest::{self, Client, Patch, Pipe};
 use fairlead_client::typed::resource;
 use fairlead_plane_history::{
-    EXTERNAL, Event, Fault, FaultStep, Header, Impact, Limits, Phase, Process, ProcessInfo, ProcessStep, Recorder, Role,
+    EXTERNAL, Event, Fault, FaultStep, Header, Impact, Limits, Phase, Process, ProcessInfo, ProcessStep, Recorder,
+    Role, lock,
 };
 use fairlead_plane_proxy::Proxy;
 use fairlead_typed::Kind as _;
@@ -55,10 +56,6 @@ pub(super) struct Context {
     pub(super) connections: Connections,
 }
 
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn options() -> rest::Options {
     let user_agent = "fairlead-chaos".to_owned();
     rest::Options { user_agent, rate: 0.0, request_time_max: REQUEST_TIME_MAX, ..Default::default() }
@@ -87,7 +84,8 @@ fn header(schedule: &Schedule, server: &str, version: &str) -> Header {
     }
 }
 
-fn partial(history: &Path) -> PathBuf {
+/// The file of the records so far, which lack the observed changes.
+pub(super) fn partial(history: &Path) -> PathBuf {
     history.with_extension("partial")
 }
 
@@ -128,11 +126,6 @@ impl Context {
             proxy,
             seen,
         })
-    }
-
-    /// The file of the records so far, which lack the observed changes.
-    pub(super) fn partial(&self) -> PathBuf {
-        partial(&self.history)
     }
 
     /// By client. Their requests are recorded, and count against the rate.

@@ -10,12 +10,13 @@ use fairlead_chaos_tests::external::{Probe, Subject as _};
 use fairlead_client::rest::{self, AsOf, Client, DeleteOptions, Event, ListOptions, Selection, WatchOptions};
 use fairlead_errors::chain;
 use fairlead_plane_check::FINAL_CHECK;
+use fairlead_plane_history::lock;
 use fairlead_typed::Kind as _;
 use fairlead_typed::coordination_v1::Lease;
 use fairlead_typed::core_v1::ConfigMap;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::context::{Context, lock};
+use super::context::Context;
 use super::observer::{list_at, revision_of};
 
 const RETRY_AFTER: Duration = Duration::from_millis(500);

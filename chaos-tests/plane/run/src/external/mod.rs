@@ -92,7 +92,7 @@ pub async fn run(config: &rest::Config, schedule: &Schedule, interrupt: &Cancell
     let check = move || {
         let assembled = observed.and_then(|observed| assemble::write(&context, observed));
         // What cannot be removed is only a redundant file.
-        std::fs::remove_file(context.partial()).ok();
+        std::fs::remove_file(context::partial(&context.history)).ok();
         let (table, has_streamed) = assembled?;
         let ran = write_report(&context.history, None)?;
         unchecked::show(&context, &ran.report, has_streamed);

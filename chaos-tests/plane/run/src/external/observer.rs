@@ -11,7 +11,7 @@ use fairlead_api::object::Object;
 use fairlead_chaos_tests::external::{Probe, Subject as _};
 use fairlead_client::rest::{self, Client, ListOptions, WatchOptions};
 use fairlead_errors::chain;
-use fairlead_plane_history::{self as history, Change, Content, Event, Facts, Key};
+use fairlead_plane_history::{self as history, Change, Content, Event, Facts, Key, lock};
 use fairlead_plane_proxy::{decode, digest, stored_content};
 use fairlead_task::SpawnBoxed as _;
 use futures::FutureExt as _;
@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::audit::{Audit, Skipped, find_skipped};
-use super::context::{Context, ELECTION, REQUEST_TIME_MAX, lock};
+use super::context::{Context, ELECTION, REQUEST_TIME_MAX};
 use crate::Error;
 use crate::error::During as _;
 

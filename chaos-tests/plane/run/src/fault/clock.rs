@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use fairlead_chaos_tests::fault::clock_environment;
 use fairlead_client::clock;
 use fairlead_client::typed::Api;
 use fairlead_typed::coordination_v1::Lease;
@@ -14,8 +15,6 @@ use super::Active;
 use crate::Error;
 use crate::error::During as _;
 
-const LIBRARY_DIRECTORIES: [&str; 4] =
-    ["/usr/lib/x86_64-linux-gnu", "/usr/lib/aarch64-linux-gnu", "/usr/lib64", "/usr/lib"];
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 fn file(directory: &Path, process: &str) -> PathBuf {
@@ -24,15 +23,8 @@ fn file(directory: &Path, process: &str) -> PathBuf {
 
 /// The environment of a process whose clock can jump.
 pub(crate) fn environment(directory: &Path, process: &str) -> Result<Vec<(String, String)>, Error> {
-    let mut libraries = LIBRARY_DIRECTORIES.iter().map(|it| format!("{it}/faketime/libfaketimeMT.so.1"));
-    let library = libraries.find(|library| Path::new(library).is_file());
-    let variables = [
-        ("LD_PRELOAD", library.ok_or_else(|| Error::Precondition("clock jumps need libfaketime".to_owned()))?),
-        ("FAKETIME_TIMESTAMP_FILE", file(directory, process).display().to_string()),
-        ("FAKETIME_NO_CACHE", "1".to_owned()),
-        ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
-    ];
-    Ok(variables.map(|(name, value)| (name.to_owned(), value)).into())
+    let variables = clock_environment(&file(directory, process));
+    variables.ok_or_else(|| Error::Precondition("clock jumps need libfaketime".to_owned()))
 }
 
 /// The target has to lead, since the witness is the time that it writes into its Lease.

@@ -103,7 +103,7 @@ impl Fault {
     }
 
     /// Who may suffer from it.
-    pub fn impact(&self) -> Impact {
+    pub(crate) fn impact(&self) -> Impact {
         match self {
             Fault::Store(Role::Follower(_), Spec::Pause | Spec::Kill) => Impact::Targets,
             Fault::Store(..) | Fault::Restore(_) | Fault::SilentWebhook => Impact::Cluster,

@@ -91,7 +91,7 @@ pub(super) async fn inject(active: &Active<'_>, on: Role, spec: &Spec) -> Result
     }
     let planned = Planned { number: active.id, at_ms: 0, for_ms: active.step.for_ms, on, fault: spec.clone() };
     let nested = active.run_nested();
-    let measured = join(active.cluster.host().inject_measured(&planned), nested).await.0.map_err(Error::Harness)?;
+    let measured = join(active.cluster.host().inject(&planned), nested).await.0.map_err(Error::Harness)?;
     let measured = measured.map(|ms| format!("{MEASURED}{ms}")).unwrap_or_default();
     Ok(format!("witnessed as fault {} of the store's history{measured}", active.id))
 }

@@ -3,10 +3,10 @@
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use fairlead_plane_history::lock;
 use fairlead_plane_proxy::{Action, Failure, Injected, Rule};
 
 use super::{Stop, Trial};
-use crate::locked;
 use crate::perturbation::{Fault, RequestFault};
 use crate::report::Lane;
 use crate::traffic::SUBJECT;
@@ -44,8 +44,8 @@ impl Trial<'_> {
 
     /// Injects the rule that starts with this step, if any.
     pub(super) fn begin_step(&mut self, number: usize) {
-        (self.step, locked(&self.traffic).step) = (number, number);
-        self.trace.revisions.insert(number, locked(&self.state).revision);
+        (self.step, lock(&self.traffic).step) = (number, number);
+        self.trace.revisions.insert(number, lock(&self.state).revision);
         self.injection.lags = 0;
         self.injection.rule = Some(match self.fault() {
             Some(Fault::Request(fault, class, nth)) if class.step == number => {
@@ -99,7 +99,7 @@ impl Trial<'_> {
     async fn follow_request(&mut self, fault: RequestFault) -> Result<(), Stop> {
         if fault == RequestFault::Conflict {
             // A subject may rely on the event of the change that caused a conflict, so there has to be one.
-            let key = locked(&self.traffic).rejections.iter().find(|it| it.is_injected).map(|it| it.key.clone());
+            let key = lock(&self.traffic).rejections.iter().find(|it| it.is_injected).map(|it| it.key.clone());
             let Some(key) = key else { return Ok(()) };
             self.steps.touch(&key).await?;
         }
@@ -133,7 +133,7 @@ impl Trial<'_> {
     /// Fails if the step is over and the request to perturb has not come.
     pub(super) fn check_exercised(&self) -> Result<(), Stop> {
         match (self.fault(), &self.injection.rule) {
-            (Some(Fault::Request(_, class, _)), Some(_)) => Err(Stop::NotExercised(locked(&self.traffic).count(class))),
+            (Some(Fault::Request(_, class, _)), Some(_)) => Err(Stop::NotExercised(lock(&self.traffic).count(class))),
             _ => Ok(()),
         }
     }

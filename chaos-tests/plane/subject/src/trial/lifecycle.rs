@@ -3,7 +3,7 @@
 use fairlead_client::rest::Patch;
 use fairlead_client::typed::Api;
 use fairlead_errors::chain;
-use fairlead_plane_history::Key;
+use fairlead_plane_history::{Key, lock};
 use fairlead_plane_run::parts::{READY_WITHIN, until};
 use fairlead_typed::Kind as _;
 use fairlead_typed::coordination_v1::Lease;
@@ -12,7 +12,7 @@ use super::{Stop, Trial, during};
 use crate::process::Process;
 use crate::report::Lane;
 use crate::workload::Step;
-use crate::{Error, locked, project, threads};
+use crate::{Error, project, threads};
 
 const MANAGER: &str = "controllers-1";
 
@@ -36,7 +36,7 @@ impl Trial<'_> {
         self.cluster.start_component(MANAGER).await?;
         let collects = !workload.disable_controllers.iter().any(|name| name.starts_with("garbage"));
         used.retain(|resource| collects && custom.contains(resource));
-        if !until(READY_WITHIN, || used.iter().all(|it| locked(&self.traffic).watched_by_cluster.contains(it))).await {
+        if !until(READY_WITHIN, || used.iter().all(|it| lock(&self.traffic).watched_by_cluster.contains(it))).await {
             return Err(Error::Inconclusive(format!("the garbage collector does not watch {}", used.join(", "))).into());
         }
         self.catch_up().await
@@ -51,11 +51,11 @@ impl Trial<'_> {
     /// Kills the subject if it runs, and starts it.
     pub(super) async fn restart(&mut self) -> Result<(), Error> {
         self.kill_subject().await;
-        let (leases, mut was_leader) = (locked(&self.traffic).leases.clone(), false);
+        let (leases, mut was_leader) = (lock(&self.traffic).leases.clone(), false);
         for lease in &leases {
             was_leader |= self.release(lease).await?;
         }
-        locked(&self.traffic).restart(was_leader);
+        lock(&self.traffic).restart(was_leader);
         self.note(Lane::Process, "the subject starts");
         let started = Process::start(&self.environment.command, &self.environment.variables, &self.log);
         self.subject =

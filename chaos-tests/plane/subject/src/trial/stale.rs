@@ -5,12 +5,11 @@
 
 use std::time::Duration;
 
-use fairlead_plane_history::Verb;
+use fairlead_plane_history::{Verb, lock};
 use fairlead_plane_proxy::{Action, Injected, Rule};
 
 use super::{Stop, Trial};
 use crate::explain::{Staleness, stale_view};
-use crate::locked;
 use crate::report::Lane;
 use crate::traffic::RequestClass;
 
@@ -29,11 +28,11 @@ fn orders(resources: &[String]) -> Vec<Vec<String>> {
 impl Trial<'_> {
     pub(super) async fn try_stale_caches(&mut self, class: &RequestClass, nth: u64) -> Result<(), Stop> {
         let (revision, cached) = {
-            let traffic = locked(&self.traffic);
+            let traffic = lock(&self.traffic);
             let write = traffic.writes.iter().find(|write| write.class == *class && write.nth == nth);
             (write.ok_or(Stop::NotExercised(traffic.count(class)))?.known_revision, traffic.cached.clone())
         };
-        let view = stale_view(&locked(&self.state), revision, &cached);
+        let view = stale_view(&lock(&self.state), revision, &cached);
         let mut effects = 0;
         for order in orders(&Vec::from_iter(view.keys().cloned())) {
             let view = order.iter().flat_map(|resource| view[resource].clone()).collect();
@@ -47,23 +46,23 @@ impl Trial<'_> {
     /// Returns how many reads and events were affected.
     async fn stale_round(&mut self, revision: u64, order: &[String]) -> Result<u64, Stop> {
         self.kill_subject().await;
-        self.trace.perturbed_since = Some(locked(&self.state).revision);
+        self.trace.perturbed_since = Some(lock(&self.state).revision);
         self.note(Lane::Fault, format!("the subject is killed; stale caches: {}", order.join(", ")));
         let stale = Rule::new(Action::StaleCache { revision }).all_cached_reads();
         let stale = self.inject(order.iter().fold(stale, Rule::resource));
         self.restart().await?;
         self.let_act(self.workload.settle).await?;
-        if stale.effects() == 0 && !locked(&self.traffic).has_started() {
+        if stale.effects() == 0 && !lock(&self.traffic).has_started() {
             return Err(Stop::NotExercised(0));
         }
         // All watches end now, so that the clients' backoffs overlap. The relists are let through one by one.
         let hold = |resource| self.inject(Rule::new(Action::Hold).verbs(&[Verb::List, Verb::Watch]).resource(resource));
         let holds: Vec<Injected> = order.iter().map(hold).collect();
-        locked(&self.traffic).held.extend(order.iter().cloned());
+        lock(&self.traffic).held.extend(order.iter().cloned());
         stale.discard();
         for (resource, hold) in order.iter().zip(holds) {
             self.note(Lane::Fault, format!("the cache of {resource} catches up"));
-            locked(&self.traffic).held.remove(resource);
+            lock(&self.traffic).held.remove(resource);
             hold.release();
             self.let_act(BETWEEN_CACHES).await?;
         }

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use fairlead_plane_history::lock;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
@@ -15,7 +16,7 @@ use crate::explain::{Failure, Symptom};
 use crate::perturbation::Fault;
 use crate::process::Process;
 use crate::state::Snapshot;
-use crate::{Error, locked, threads};
+use crate::{Error, threads};
 
 const TICK: Duration = Duration::from_millis(100);
 const BUSY_TICK: Duration = Duration::from_millis(10);
@@ -58,7 +59,7 @@ impl Trial<'_> {
     /// Waits until the state includes all that has been written.
     pub(super) async fn catch_up(&mut self) -> Result<(), Stop> {
         let revision = self.cluster.revision().await?;
-        while locked(&self.state).revision < revision {
+        while lock(&self.state).revision < revision {
             self.check_state()?;
             sleep(BUSY_TICK).await;
         }
@@ -66,7 +67,7 @@ impl Trial<'_> {
     }
 
     fn check_state(&self) -> Result<(), Error> {
-        locked(&self.state).failure.clone().map_or(Ok(()), |failure| Err(Error::Inconclusive(failure)))
+        lock(&self.state).failure.clone().map_or(Ok(()), |failure| Err(Error::Inconclusive(failure)))
     }
 
     /// Waits until there is no `obstacle`. One that lasts for the workload's timeout is a failure.
@@ -85,14 +86,14 @@ impl Trial<'_> {
     pub(super) async fn let_act(&mut self, quiet: Duration) -> Result<(), Stop> {
         self.until(&Self::unready).await?;
         self.clock.restart();
-        while (self.clock.quiet < quiet || locked(&self.traffic).is_awaited()) && self.clock.waited < quiet * 4 {
+        while (self.clock.quiet < quiet || lock(&self.traffic).is_awaited()) && self.clock.waited < quiet * 4 {
             self.tick().await?;
         }
         Ok(())
     }
 
     fn unready(&self) -> Option<Symptom> {
-        if !locked(&self.traffic).has_called() {
+        if !lock(&self.traffic).has_called() {
             return Some(Symptom::Silent);
         }
         self.environment.webhook.filter(|_| !self.serves_webhooks).map(Symptom::NoWebhook)
@@ -100,9 +101,9 @@ impl Trial<'_> {
 
     /// Why the cluster does not count as settled.
     pub(super) fn unsettled(&self) -> Option<Symptom> {
-        let is_due = self.is_withholding() || locked(&self.traffic).is_awaited();
+        let is_due = self.is_withholding() || lock(&self.traffic).is_awaited();
         let is_restless = is_due || self.clock.quiet < self.workload.settle;
-        self.unready().or_else(|| is_restless.then(|| Symptom::Restless(locked(&self.state).last_change.1.clone())))
+        self.unready().or_else(|| is_restless.then(|| Symptom::Restless(lock(&self.state).last_change.1.clone())))
     }
 
     async fn tick(&mut self) -> Result<(), Stop> {
@@ -131,8 +132,8 @@ impl Trial<'_> {
 
     /// Returns how much the last tick counts.
     fn advance_clock(&mut self) -> Duration {
-        let changes = locked(&self.state).last_change.0;
-        let activity = (changes, locked(&self.traffic).progress);
+        let changes = lock(&self.state).last_change.0;
+        let activity = (changes, lock(&self.traffic).progress);
         let has_changed = std::mem::replace(&mut self.clock.activity, activity) != activity;
         let passed = if self.is_busy() { BUSY_TICK } else { TICK };
         self.clock.quiet += passed;
@@ -141,7 +142,7 @@ impl Trial<'_> {
         }
         let exceeded = self.clock.exceeded.map(|since| since + passed);
         self.clock.exceeded = exceeded.or_else(|| (has_changed && self.is_exceeded()).then_some(Duration::ZERO));
-        let (is_withholding, mut traffic) = (self.is_withholding(), locked(&self.traffic));
+        let (is_withholding, mut traffic) = (self.is_withholding(), lock(&self.traffic));
         if self.clock.awaited > self.workload.timeout {
             traffic.stop_awaiting();
         }
@@ -156,7 +157,7 @@ impl Trial<'_> {
     fn is_busy(&mut self) -> bool {
         let components = self.cluster.components().iter().filter_map(|component| component.process().pid());
         let is_behind = {
-            let (state, traffic) = (locked(&self.state), locked(&self.traffic));
+            let (state, traffic) = (lock(&self.state), lock(&self.traffic));
             traffic.is_in_flight() || traffic.writers.keys().next_back().is_some_and(|last| *last > state.revision)
         };
         if is_behind || self.clock.members.iter().copied().chain(components).any(threads::is_busy) {
@@ -164,7 +165,7 @@ impl Trial<'_> {
         }
         // Until it has called, a wrapper may still be starting the controller itself.
         let is_due = self.clock.ticks.is_multiple_of(MEMBERS_EVERY);
-        self.clock.ticks += u64::from(locked(&self.traffic).has_called());
+        self.clock.ticks += u64::from(lock(&self.traffic).has_called());
         if is_due {
             self.clock.members = self.subject.as_ref().map(Process::members).unwrap_or_default();
         }
@@ -172,8 +173,8 @@ impl Trial<'_> {
     }
 
     pub(super) fn snapshot(&self) -> Snapshot {
-        let written = locked(&self.traffic).written();
-        Snapshot { written, ..locked(&self.state).snapshot() }
+        let written = lock(&self.traffic).written();
+        Snapshot { written, ..lock(&self.state).snapshot() }
     }
 
     fn may_skip(&self) -> bool {
@@ -182,7 +183,7 @@ impl Trial<'_> {
 
     fn is_exceeded(&self) -> bool {
         let Some((_, expected)) = self.perturbed else { return false };
-        expected.is_exceeded(self.step, locked(&self.state).counts(), self.may_skip())
+        expected.is_exceeded(self.step, lock(&self.state).counts(), self.may_skip())
     }
 
     fn differences(&self) -> Vec<Difference> {

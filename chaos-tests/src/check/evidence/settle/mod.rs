@@ -10,10 +10,10 @@ mod replay;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Mark;
 use super::log::Log;
 use super::ops::Op;
 use super::watches::Run;
+use super::{Mark, floors};
 use crate::history::{Answer, Line, Request};
 use crate::model::Store;
 
@@ -169,24 +169,6 @@ pub(crate) fn settle(ops: &[Op<'_>], watches: &[Run<'_>], log: &Log<'_>, externa
     settled.open =
         (0..ops.len()).filter(|at| settled.fates[*at] == Fate::Open).map(|at| ops[at].request.clone()).collect();
     settled
-}
-
-/// The highest revision answered strictly before each invocation.
-fn floors(ops: &[Op<'_>]) -> Vec<i64> {
-    let mut answers: Vec<(u64, i64)> =
-        ops.iter().filter_map(|op| op.ok().map(|(mark, answered)| (mark.at, answered.revision))).collect();
-    answers.sort_unstable();
-    let (mut next, mut highest) = (0, 0);
-    let floor = |op: &Op<'_>| {
-        while let Some((at, revision)) = answers.get(next)
-            && *at < op.invoked.at
-        {
-            highest = highest.max(*revision);
-            next += 1;
-        }
-        highest
-    };
-    ops.iter().map(floor).collect()
 }
 
 /// The keys a request names in puts and deletes.

@@ -18,7 +18,8 @@ use tokio::net::UnixStream;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{cgroup, fabric, mounts, network};
-use crate::role::process::complain;
+use crate::role::component::local_runtime;
+use crate::role::process::exit_code;
 
 pub(super) const START: &str = "start";
 pub(super) const KILL: &str = "kill";
@@ -58,16 +59,10 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args) -> ExitCode {
     let result = match &args.init {
         Some(cgroup) => init(args, cgroup),
-        None if args.fake => agent(args, "fake").and_then(|agent| runtime()?.block_on(supervise(agent))),
+        None if args.fake => agent(args, "fake").and_then(|agent| local_runtime()?.block_on(supervise(agent))),
         None => keep(),
     };
-    result.map_or_else(
-        |error| {
-            complain(format_args!("{error:#}"));
-            ExitCode::FAILURE
-        },
-        |()| ExitCode::SUCCESS,
-    )
+    exit_code(result.map(|()| 0))
 }
 
 /// Checks that a node's namespaces and cgroups can be created.
@@ -76,10 +71,6 @@ pub(super) fn probe() -> anyhow::Result<()> {
     let thread = std::thread::spawn(|| unshare(EARLY_NAMESPACES | CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWPID));
     thread.join().ok().context("a thread has panicked")?.context("cannot create namespaces")?;
     cgroup::probe()
-}
-
-pub(super) fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")
 }
 
 fn keep() -> anyhow::Result<()> {
@@ -110,7 +101,7 @@ fn init(args: &Args, cgroup: &str) -> anyhow::Result<()> {
     }
     cgroup::delegate(&hierarchies)?;
     let mut agent = agent(args, "embedded")?;
-    let runtime = runtime()?;
+    let runtime = local_runtime()?;
     let result = runtime.block_on(async {
         if let Some((fabric, address)) = fabric.zip(args.address) {
             fabric::plug_in(fabric, address).await.context("cannot connect the node to the others")?;

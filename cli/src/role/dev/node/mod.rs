@@ -18,7 +18,7 @@ mod proxy;
 mod site;
 
 use std::ffi::OsString;
-use std::io::{BufRead as _, BufReader, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::Shutdown;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -28,6 +28,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use anyhow::{Context as _, bail, ensure};
+use fairlead_chaos_tests::cluster::process::read_end;
 use fairlead_testing::NodeWaiter;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -177,13 +178,11 @@ impl Node {
     }
 
     fn log_tail(&self) -> String {
-        let mut bytes = Vec::new();
-        let read = std::fs::File::open(&self.log).and_then(|mut file| {
-            file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(LOG_TAIL_BYTES)))?;
-            file.read_to_end(&mut bytes)
-        });
-        let text = String::from_utf8_lossy(&bytes);
-        read.map_or_else(|error| error.to_string(), |_| text.trim_end().lines().last().unwrap_or_default().to_owned())
+        let read = read_end(&self.log, LOG_TAIL_BYTES);
+        read.map_or_else(
+            |error| error.to_string(),
+            |text| text.trim_end().lines().last().unwrap_or_default().to_owned(),
+        )
     }
 
     fn begin_stop(&self) {

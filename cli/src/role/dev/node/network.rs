@@ -35,7 +35,7 @@ pub(super) struct Host(Handle);
 impl Host {
     /// Moves the calling thread into a new network namespace, and leaves another thread behind.
     pub(super) fn leave() -> anyhow::Result<Host> {
-        let runtime = super::init::runtime()?;
+        let runtime = crate::role::component::local_runtime()?;
         let host = Host(runtime.handle().clone());
         let thread = std::thread::Builder::new().name("host".to_owned());
         thread.spawn(move || runtime.block_on(std::future::pending::<()>())).context("cannot start a thread")?;

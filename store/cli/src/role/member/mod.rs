@@ -14,7 +14,7 @@ mod survivors;
 
 use std::process::ExitCode;
 
-use super::process::{complain, runtime};
+use super::process::{exit_code, runtime};
 
 /// The arguments of `member`.
 #[derive(Debug, clap::Args)]
@@ -42,11 +42,5 @@ pub(crate) fn run(args: &Args) -> ExitCode {
         Command::Recover(args) => runtime.block_on(recover::run(args)),
         Command::PromoteStandby(args) => standby::run(args, &runtime),
     });
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            complain(format_args!("{error:#}"));
-            ExitCode::FAILURE
-        }
-    }
+    exit_code(result.map(|()| 0))
 }

@@ -20,6 +20,7 @@ use super::process::{complain, raise_open_files_limit};
 use crate::chaos::{self, INCONCLUSIVE, INTERRUPTED, PRECONDITION, USAGE, VIOLATED};
 use crate::etcd_flags::Connection;
 use console::Terminal;
+use fairlead_store::base::shell::quoted;
 
 const STATUSES: &str = "\
 Exit status:
@@ -123,12 +124,6 @@ impl PeerTls {
 fn length(text: &str) -> Result<Duration, String> {
     let length = chaos::time(text)?;
     (!length.is_zero() && length <= LENGTH_MAX).then_some(length).ok_or_else(|| "expected 1s to 720h".to_owned())
-}
-
-/// One word of a shell.
-fn quoted(word: &str) -> String {
-    let is_plain = word.chars().all(|it| it.is_ascii_alphanumeric() || "-_=/.:,".contains(it));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 /// etcdctl with the same user and files, from any directory. It asks for the password.

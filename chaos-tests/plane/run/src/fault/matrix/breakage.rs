@@ -4,11 +4,12 @@ use std::net::SocketAddr;
 
 use fairlead_chaos_tests::cluster::process::{Member, State};
 use fairlead_chaos_tests::cluster::proxy::{Counts, LinkState};
+use fairlead_chaos_tests::traffic::cpu::status_field;
 use fairlead_plane_history::{Cell, Mode, Part};
 use fairlead_plane_proxy::{Action, Failure, Injected, Rule, WEBHOOK, fail_grpc_calls};
 use futures::future::try_join_all;
 
-use crate::cluster::{BALANCER, status_field};
+use crate::cluster::BALANCER;
 use crate::error::During as _;
 use crate::fault::{Active, conversion};
 use crate::{Component, Error};
@@ -165,7 +166,7 @@ impl<'a> Breakage<'a> {
 
     /// The processes that are gone or stopped, and the requests and transfers that were affected.
     pub(super) fn effects(&self) -> u64 {
-        let is_stopped = |pid: &&u32| status_field(**pid, "State").is_some_and(|state| state.starts_with('T'));
+        let is_stopped = |pid: &&u32| status_field(**pid, "State").is_ok_and(|state| state.starts_with('T'));
         let is_killed = self.cell.mode == Mode::Dead && self.cell.part != Part::Webhook;
         let processes = self.paused.iter().filter(is_stopped).count() as u64 + u64::from(is_killed);
         processes + self.rules.iter().map(Injected::effects).sum::<u64>() + self.counted() - self.earlier
