@@ -1,16 +1,12 @@
 //! `fairlead chaos` as a command: its exit statuses and what it says. `store/cli/tests` has more on the store's scenarios.
 
-#[allow(clippy::unwrap_used, reason = "a helper of the store's tests")]
-#[path = "../store/cli/tests/process/chaos/command.rs"]
-mod command;
-
 use std::fs;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fairlead_chaos_tests::cluster::process::Port;
-
-use command::{assert_status, kept, run_on_one_thread};
+use fairlead_test_support::chaos::{assert_status, kept, run_on_one_thread};
+use fairlead_test_support::wait::blocking;
 
 #[test]
 fn each_command_also_takes_the_stores_scenarios_and_histories() {
@@ -125,12 +121,8 @@ fn processes_in(directory: &str) -> Vec<String> {
         .collect()
 }
 
-fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(180);
-    while !condition() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+fn wait_until(what: &str, condition: impl FnMut() -> bool) {
+    assert!(blocking(Duration::from_secs(180), condition), "{what}");
 }
 
 #[test]
@@ -140,9 +132,9 @@ fn an_interrupted_run_of_the_control_plane_leaves_no_process_and_no_data() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_fairlead"));
     command.args(["chaos", "run", "withheld-pod-events", "--out"]).arg(out.path()).env("TMPDIR", directory);
     let mut run = command.spawn().unwrap();
-    eventually("a node agent starts", || processes_in(directory).iter().any(|line| line.contains(" nodeagent ")));
+    wait_until("a node agent starts", || processes_in(directory).iter().any(|line| line.contains(" nodeagent ")));
     rustix::process::kill_process(rustix::process::Pid::from_child(&run), rustix::process::Signal::INT).unwrap();
     assert_eq!(run.wait().unwrap().code(), Some(130));
-    eventually("all processes end", || processes_in(directory).is_empty());
+    wait_until("all processes end", || processes_in(directory).is_empty());
     assert_eq!(fs::read_dir(directory).unwrap().count(), 0);
 }

@@ -2,10 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers below are part of tests")]
 
-#[allow(dead_code, reason = "the store's tests use the rest")]
-#[path = "../store/cli/tests/process/chaos_endpoints/support.rs"]
-mod support;
-
 mod balancer;
 mod broken;
 mod healthy;
@@ -15,12 +11,12 @@ use std::path::Path;
 use fairlead_plane_history::Header;
 use fairlead_plane_run::parts::listen;
 use fairlead_plane_run::{Cluster, Layout, Options, Target, check_file};
+use fairlead_test_support::endpoints::{HOLD, Run};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::PROGRAM;
-use support::{HOLD, Run};
 
 async fn start() -> (Cluster, TempDir) {
     start_on(&Target::ours(Path::new(PROGRAM)).unwrap()).await

@@ -1,7 +1,6 @@
 //! What `--v=4` adds to the apiserver's log.
 
-use std::fs::{self, File};
-use std::process::Stdio;
+use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -10,18 +9,18 @@ use base64::engine::general_purpose::STANDARD;
 use fairlead_apiserver_base::remote::Remote;
 use fairlead_apiserver_base::remote::mock::{self, Ca, Mock, eventually};
 use fairlead_chaos_tests::cluster::process::{Cluster, Config, Port};
+use fairlead_test_support::apiserver::{ADMIN, Process, write_tokens};
 use http::{Method, Request};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 
-const TOKEN: &str = "the-token";
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const WEBHOOK_DELAY: Duration = Duration::from_millis(200);
 
 struct Apiserver {
-    _process: Child,
-    directory: TempDir,
+    process: Process,
+    _directory: TempDir,
     port: Port,
     remote: Remote,
 }
@@ -31,34 +30,26 @@ impl Apiserver {
         let (directory, port, leaf) = (tempfile::tempdir()?, Port::reserve()?, ca.issue("server", &["127.0.0.1"]));
         fs::write(directory.path().join("apiserver.crt"), leaf.certificate.pem())?;
         fs::write(directory.path().join("apiserver.key"), leaf.key.serialize_pem())?;
-        fs::write(directory.path().join("tokens"), format!("{TOKEN},admin,1,system:masters\n"))?;
+        write_tokens(directory.path())?;
         let flags = format!(
-            "apiserver --v={verbosity} --logging-format=json --token-auth-file=tokens --authorization-mode=RBAC --cert-dir=. \
-             --bind-address=127.0.0.1 --secure-port={} --etcd-servers={} --service-account-issuer=https://issuer.test \
-             --service-account-key-file=apiserver.crt --service-account-signing-key-file=apiserver.key",
-            port.address().port(),
-            store.members()[0].client_url()
+            "apiserver --v={verbosity} --logging-format=json --authorization-mode=RBAC --cert-dir=. \
+             --service-account-issuer=https://issuer.test --service-account-key-file=apiserver.crt \
+             --service-account-signing-key-file=apiserver.key"
         );
-        let mut command = Command::new(env!("CARGO_BIN_EXE_fairlead"));
-        command.args(flags.split(' ')).current_dir(&directory).kill_on_drop(true);
-        let process = command.stdin(Stdio::null()).stderr(File::create(directory.path().join("log"))?).spawn()?;
+        let mut command = Command::new(crate::PROGRAM);
+        let process =
+            Process::spawn(command.args(flags.split(' ')), directory.path(), &port, &store.members()[0].client_url())?;
         let remote = Remote::new(Some(ca.pem().as_bytes()), None)?;
-        let server = Apiserver { _process: process, directory, port, remote };
-        for path in ["/readyz", "/api/v1/namespaces/default"] {
-            let is_there =
-                async || server.send("start", Method::GET, path, &Value::Null).await.is_ok_and(|it| it == 200);
-            assert!(eventually(is_there).await, "{path}: {}", server.log());
-        }
+        let server = Apiserver { process, _directory: directory, port, remote };
+        let is_served =
+            async |path: &str| server.send("start", Method::GET, path, &Value::Null).await.is_ok_and(|it| it == 200);
+        server.process.ready(Duration::from_secs(25), is_served).await?;
         Ok(server)
-    }
-
-    fn log(&self) -> String {
-        String::from_utf8_lossy(&fs::read(self.directory.path().join("log")).expect("the log was created")).into_owned()
     }
 
     async fn send(&self, id: &str, method: Method, path: &str, body: &Value) -> Result<u16> {
         let request = Request::builder().method(method).uri(format!("https://{}{path}", self.port.address()));
-        let request = request.header("authorization", format!("Bearer {TOKEN}")).header("audit-id", id);
+        let request = request.header("authorization", format!("Bearer {ADMIN}")).header("audit-id", id);
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let request = request.header("content-type", "application/json").body(body.into())?;
         Ok(self.remote.send(request).await?.status().as_u16())
@@ -67,12 +58,12 @@ impl Apiserver {
     /// Waits for the message about the request with this audit ID.
     async fn stats(&self, id: &str) -> Result<Value> {
         let find = || {
-            let log = self.log();
+            let log = self.process.log();
             let mut lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
             lines.find(|line| line["msg"] == "request stats" && line["audit-id"] == id)
         };
         eventually(async || find().is_some()).await;
-        find().with_context(|| format!("no message about {id}: {}", self.log()))
+        find().with_context(|| format!("no message about {id}: {}", self.process.log()))
     }
 }
 
@@ -83,7 +74,7 @@ fn time(stats: &Value, field: &str) -> Duration {
 #[tokio::test]
 async fn request_stats_name_a_slow_webhook_and_a_hung_store_and_hold_no_values() -> Result<()> {
     let (store, ca) = (Cluster::start(Config { members: 1, ..Config::new(crate::settings::ours()) }).await?, Ca::new());
-    let quiet = Apiserver::start(&store, &ca, 3).await?.log();
+    let quiet = Apiserver::start(&store, &ca, 3).await?.process.log();
     assert!(!quiet.contains("request stats"), "{quiet}");
     let server = Apiserver::start(&store, &ca, 4).await?;
     let webhook = Mock::https(&ca, async |call: mock::Call| {
@@ -109,7 +100,7 @@ async fn request_stats_name_a_slow_webhook_and_a_hung_store_and_hold_no_values()
         server.send("dry", Method::POST, &format!("{SECRETS}?dryRun=All"), &secret).await.unwrap();
         !webhook.calls().is_empty()
     };
-    assert!(eventually(is_in_force).await, "{}", server.log());
+    assert!(eventually(is_in_force).await, "{}", server.process.log());
     assert_eq!(server.send("create", Method::POST, &format!("{SECRETS}?fieldManager=the-query"), &secret).await?, 201);
     let stats = server.stats("create").await?;
     let texts = ["method", "path", "slowest_webhook"].map(|field| stats[field].as_str());
@@ -137,8 +128,8 @@ async fn request_stats_name_a_slow_webhook_and_a_hung_store_and_hold_no_values()
     let stats = server.stats("deadline").await?;
     assert!(stats["code"] == 504 && !time(&stats, "store_us").is_zero(), "{stats}");
 
-    let log = server.log();
-    for text in [TOKEN, "the-value", &STANDARD.encode("the-value"), "the-query"] {
+    let log = server.process.log();
+    for text in [ADMIN, "the-value", &STANDARD.encode("the-value"), "the-query"] {
         assert!(!log.contains(text), "{text}: {log}");
     }
     store.members()[0].resume()?;

@@ -2,20 +2,16 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers below are part of tests")]
 
-#[path = "../store/cli/tests/process/demo/harness.rs"]
-mod harness;
-
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use fairlead_client::rest::{Client, Config, Options};
 use fairlead_client::typed::Api;
+use fairlead_test_support::demo::{Demo, assert_nothing_left, break_the_store, level, patient_store, pids};
+use fairlead_test_support::wait::PATIENCE;
 use fairlead_typed::core_v1::{Container, Pod, PodSpec};
 use rustix::process::Signal;
-
-use crate::node::PATIENCE;
-use harness::{Demo, assert_nothing_left, break_the_store, level, patient_store, pids};
 
 /// What a reader of the manual is promised to see.
 fn assert_readme_is_true(heard: &HashSet<String>) {

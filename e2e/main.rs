@@ -27,17 +27,9 @@ mod swap;
 mod tools;
 mod upstream;
 
-#[allow(dead_code, clippy::unwrap_used, reason = "a helper of the store's tests")]
-#[path = "../store/cli/tests/process/member.rs"]
-mod member;
-#[allow(dead_code, clippy::unwrap_used, reason = "a helper of the store's tests")]
-#[path = "../store/cli/tests/process/node.rs"]
-mod node;
-#[allow(dead_code, reason = "a helper of the store's tests")]
-#[path = "../store/cli/tests/cluster/settings.rs"]
-mod settings;
+use fairlead_test_support::settings;
 
-/// The binary under test. Files that are shared with the store's tests take it, and `TOP`, from the crate's root.
+/// The binary under test.
 const PROGRAM: &str = env!("CARGO_BIN_EXE_fairlead");
 /// The top of the tree, from the directory in which the tests run.
 const TOP: &str = "..";

@@ -2,11 +2,11 @@
 
 use std::net::SocketAddr;
 
+use fairlead_test_support::endpoints::HOLD;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::support::HOLD;
 use super::{assert_clean, records, run, start};
 
 /// After `hang`, every second connection so far stays open and silent. New ones work, as after a failed health check.

@@ -5,10 +5,10 @@
 use std::time::Duration;
 
 use fairlead_plane_run::{Cluster, check_file};
+use fairlead_test_support::endpoints::Run;
 use futures::StreamExt as _;
 use serde_json::{Value, json};
 
-use super::support::Run;
 use super::{assert_clean, run, start};
 
 /// The runs mostly wait.

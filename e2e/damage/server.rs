@@ -4,10 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use fairlead_test_support::damage::cases::{Damage, Tree, is_exhaustive};
+use fairlead_test_support::damage::subject::Subject;
 use rustix::process::Signal;
-
-use super::cases::{Damage, Tree, is_exhaustive};
-use super::subject::Subject;
 
 const TEST: &str = "damage::server::each_file_of_a_server";
 const INSIDE: &str = "FAIRLEAD_DAMAGE_NAMESPACE";

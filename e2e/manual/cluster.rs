@@ -1,9 +1,9 @@
 //! The life of the cluster of `docs/store/production.md`: set-up, monitoring, membership changes and a restore.
 
+use fairlead_test_support::manual::{Machines, Page, Process, blocks, read};
+use fairlead_test_support::node::READY;
+use fairlead_test_support::wait::{PATIENCE, blocking};
 use regex::Regex;
-
-use super::page::{Machines, Page, Process, blocks, eventually, read};
-use crate::node::READY;
 
 /// The cluster, with the blocks that other pages refer back to.
 struct Cluster {
@@ -85,7 +85,7 @@ fn monitor(cluster: &Cluster) {
     assert!(missing.len() > 10, "{missing:?}");
     // It has no series until an alarm is raised.
     missing.retain(|name| name != "etcd_debugging_server_alarms");
-    let all_are_served = eventually(|| {
+    let all_are_served = blocking(PATIENCE, || {
         let metrics = cluster.machines.run(1, &scrape);
         missing.retain(|name| !metrics.contains(&format!("# TYPE {} ", name.trim_end_matches("_bucket"))));
         missing.is_empty()
@@ -107,7 +107,7 @@ fn change_members(cluster: &mut Cluster) {
     cluster.machines.run(3, "rm -r /var/lib/fairlead/data");
     let (replace, join) = (page.next("member replace"), page.next("member.env"));
     let mut replacing = cluster.machines.start(1, &replace);
-    let is_added = eventually(|| {
+    let is_added = blocking(PATIENCE, || {
         if replacing.has_failed() {
             replacing = cluster.machines.start(1, &replace);
         }

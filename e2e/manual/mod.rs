@@ -3,13 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "the helpers below are part of tests")]
 
 mod cluster;
-#[allow(dead_code, reason = "the store's tests use the rest")]
-#[path = "../../store/cli/tests/process/manual/page.rs"]
-mod page;
 
 use std::process::Command;
 
-use page::{blocks, read};
+use fairlead_test_support::manual::{blocks, read};
 
 /// `make machines` runs the other parts.
 fn run_on_machines(part: &str) {

@@ -1,19 +1,19 @@
 //! The cluster of upstream's kube-apiserver moves from etcd to Fairlead and back by snapshot, and in again by data directory.
 
-use std::fs::{self, File};
+use std::fs;
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use fairlead_chaos_tests::cluster::process::Port;
+use fairlead_chaos_tests::cluster::process::{Port, Target};
 use fairlead_etcd_client::kv;
 use fairlead_proto::etcd::etcdserverpb as pb;
+use fairlead_test_support::apiserver::{ADMIN, Process, write_tokens};
+use fairlead_test_support::migration::{Server, fairlead, output};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::process::{Child, Command};
-
-use super::harness::{Server, fairlead, output, real_etcd};
+use tokio::process::Command;
 
 /// kube-apiserver needs seconds of CPU time to start, which takes minutes on an overloaded machine.
 const START_MAX: Duration = Duration::from_secs(300);
@@ -43,36 +43,28 @@ impl Apiserver {
         let directory = tempfile::tempdir().unwrap();
         let key = rcgen::KeyPair::generate().unwrap();
         fs::write(directory.path().join("key"), key.serialize_pem() + &key.public_key_pem()).unwrap();
-        fs::write(directory.path().join("tokens"), "token,admin,1,system:masters\n").unwrap();
+        write_tokens(directory.path()).unwrap();
         Apiserver { programs, directory, port: Port::reserve().unwrap() }
     }
 
-    async fn start(&self, store: &Server) -> Child {
-        let flags = format!(
-            "--etcd-servers={} --bind-address=127.0.0.1 --advertise-address=127.0.0.1 --secure-port={} --cert-dir=certs \
-             --endpoint-reconciler-type=none --service-cluster-ip-range=10.96.0.0/24 --token-auth-file=tokens \
-             --authorization-mode=RBAC --service-account-issuer=test --service-account-key-file=key \
-             --service-account-signing-key-file=key --etcd-compaction-interval=0",
-            store.url(),
-            self.port.address().port()
-        );
-        let (mut command, log) =
-            (Command::new(self.programs.join("kube-apiserver")), self.directory.path().join("log"));
-        command.args(flags.split_whitespace()).current_dir(self.directory.path()).kill_on_drop(true);
-        let mut process = command.stderr(File::create(&log).unwrap()).spawn().unwrap();
-        let begun = Instant::now();
-        while TcpStream::connect(self.port.address()).is_err() || self.kubectl("get --raw /readyz").await.is_err() {
-            let is_starting = process.try_wait().unwrap().is_none() && begun.elapsed() < START_MAX;
-            assert!(is_starting, "{}", fs::read_to_string(&log).unwrap());
-            tokio::time::sleep(Duration::from_millis(500)).await;
-        }
+    async fn start(&self, store: &Server) -> Process {
+        let flags = "--advertise-address=127.0.0.1 --cert-dir=certs --endpoint-reconciler-type=none \
+                     --service-cluster-ip-range=10.96.0.0/24 --authorization-mode=RBAC --service-account-issuer=test \
+                     --service-account-key-file=key --service-account-signing-key-file=key --etcd-compaction-interval=0";
+        let mut command = Command::new(self.programs.join("kube-apiserver"));
+        command.args(flags.split_whitespace());
+        let process = Process::spawn(&mut command, self.directory.path(), &self.port, &store.url()).unwrap();
+        let is_served = async |path: &str| {
+            TcpStream::connect(self.port.address()).is_ok() && self.kubectl(&format!("get --raw {path}")).await.is_ok()
+        };
+        process.ready(START_MAX, is_served).await.unwrap();
         process
     }
 
     async fn kubectl(&self, args: &str) -> Result<String, String> {
         let mut command = Command::new(self.programs.join("kubectl"));
         command.arg(format!("--server=https://{}", self.port.address()));
-        command.args(["--token=token", "--insecure-skip-tls-verify", "--kubeconfig=/dev/null"]);
+        command.args([&format!("--token={ADMIN}"), "--insecure-skip-tls-verify", "--kubeconfig=/dev/null"]);
         output(command.args(args.split_whitespace()).current_dir(self.directory.path())).await
     }
 
@@ -106,7 +98,10 @@ async fn cluster_of_kube_apiserver_keeps_its_hash_and_objects_through_every_move
     let Some(programs) = std::env::var_os("FAIRLEAD_KUBERNETES_BIN") else {
         return fairlead_dev::skip!("set FAIRLEAD_KUBERNETES_BIN to a directory with kube-apiserver and kubectl");
     };
-    let Some(etcd) = real_etcd() else { return };
+    let etcd = match Target::etcd() {
+        Ok(etcd) => etcd,
+        Err(error) => return fairlead_dev::skip!("{error}"),
+    };
     let (api, mut store) = (Apiserver::new(programs.into()), Server::alone());
     store.start(&etcd).await;
     let mut process = api.start(&store).await;
@@ -115,7 +110,7 @@ async fn cluster_of_kube_apiserver_keeps_its_hash_and_objects_through_every_move
         api.write(name).await;
         let objects = api.objects().await;
         assert!(objects.len() > 50 && objects.iter().any(|object| object["metadata"]["name"] == name));
-        process.kill().await.unwrap();
+        process.kill().await;
         // Leases may expire during the move, so the hashes are those of a fixed revision.
         let client = store.client();
         let revision = client.range(kv::key("/")).await.unwrap().header.unwrap().revision;

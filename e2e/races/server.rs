@@ -1,6 +1,6 @@
 //! An apiserver process with eight workers, its store and its files.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::PathBuf;
 use std::process::Stdio;
 
@@ -11,14 +11,13 @@ use fairlead_apiserver_base::remote::Remote;
 use fairlead_apiserver_base::remote::mock::{Ca, Leaf};
 use fairlead_chaos_tests::cluster::process::{Cluster, Config, Port};
 use fairlead_etcd_client::{Client, Options, kv};
+use fairlead_test_support::apiserver::{ADMIN, Process, write_tokens};
 use http::Request;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use super::until;
-
-const ADMIN: &str = "admin-token";
+use super::SETTLED_WITHIN;
 
 /// The apiserver's working directory, and the CA of its first certificate and of mocks.
 pub(super) struct Files {
@@ -30,7 +29,7 @@ impl Files {
     pub(super) fn new() -> Result<Files> {
         let files = Files { ca: Ca::new(), directory: tempfile::tempdir()? };
         files.write_serving(&files.ca.issue("server", &["127.0.0.1"]))?;
-        files.write("tokens", &format!("{ADMIN},admin,1,system:masters\n"))?;
+        write_tokens(files.directory.path())?;
         Ok(files)
     }
 
@@ -75,7 +74,7 @@ impl Response {
 }
 
 pub(super) struct Apiserver {
-    _process: Child,
+    process: Process,
     _store: Cluster,
     etcd: Client,
     port: Port,
@@ -89,21 +88,16 @@ impl Apiserver {
         let (port, url) = (Port::reserve()?, store.members()[0].client_url());
         let authorization = if flags.contains("--authorization") { "" } else { "--authorization-mode=RBAC" };
         let flags = format!(
-            "apiserver --token-auth-file=tokens --cert-dir=. --tls-cert-file=serving.crt --tls-private-key-file=serving.key \
-             --bind-address=127.0.0.1 --secure-port={} --etcd-servers={url} {authorization} {flags}",
-            port.address().port()
+            "apiserver --cert-dir=. --tls-cert-file=serving.crt --tls-private-key-file=serving.key {authorization} {flags}"
         );
         let mut command = Command::new(crate::settings::program());
-        command.args(flags.split_whitespace()).env("FAIRLEAD_RUNTIME_WORKERS", "8").current_dir(&files.directory);
-        let process =
-            command.kill_on_drop(true).stdin(Stdio::null()).stderr(File::create(files.path("log"))?).spawn()?;
+        command.args(flags.split_whitespace()).env("FAIRLEAD_RUNTIME_WORKERS", "8");
+        let process = Process::spawn(&mut command, files.directory.path(), &port, &url)?;
         let (etcd, remote) =
             (Client::connect([url], Options::default())?, Remote::new(Some(files.ca.pem().as_bytes()), None)?);
-        let server = Apiserver { _process: process, _store: store, etcd, port, remote };
-        for path in ["/readyz", "/api/v1/namespaces/default"] {
-            let is_served = async || Ok(server.get(path).await.is_ok_and(|response| response.code == 200));
-            until(path, is_served).await.with_context(|| fs::read_to_string(files.path("log")).unwrap_or_default())?;
-        }
+        let server = Apiserver { process, _store: store, etcd, port, remote };
+        let is_served = async |path: &str| server.get(path).await.is_ok_and(|response| response.code == 200);
+        server.process.ready(SETTLED_WITHIN, is_served).await?;
         Ok(server)
     }
 

@@ -4,6 +4,7 @@ use std::process::Command;
 
 #[test]
 fn the_store_commands_run_as_subcommands_and_under_etcds_names() {
+    assert_eq!(fairlead_test_support::binary().canonicalize().unwrap(), std::fs::canonicalize(crate::PROGRAM).unwrap());
     let directory = tempfile::tempdir().unwrap();
     for name in ["fairlead", "etcd", "etcdutl"] {
         std::os::unix::fs::symlink(crate::PROGRAM, directory.path().join(name)).unwrap();

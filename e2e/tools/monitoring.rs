@@ -8,10 +8,10 @@ use std::process::Command;
 use fairlead_chaos_tests::page;
 use fairlead_etcd_client::kv;
 use fairlead_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
+use fairlead_test_support::node::{Node, cluster, ports, url};
+use fairlead_test_support::wait::eventually;
 use regex::Regex;
 use serde_json::{Value, json};
-
-use crate::node::{Node, cluster, eventually, ports, url};
 
 /// The tests run in the crate's directory.
 const RULES: &str = "../docs/alerts.yml";

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
+use fairlead_test_support::node::Node;
 use regex::Regex;
 use serde_json::Value;
-
-use crate::node::Node;
 
 fn output(program: &str, args: &[&str]) -> String {
     let output = Command::new(program).args(args).output().unwrap();

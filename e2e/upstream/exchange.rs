@@ -2,10 +2,11 @@
 //! same of the same file.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::ensure;
 use fairlead_chaos_tests::cluster::process::Port;
+use fairlead_test_support::wait::blocking;
 use serde_json::Value;
 
 use super::stage::{Make, Stage};
@@ -84,13 +85,9 @@ fn await_discovery(stage: &Stage, server: &str, who: &str) -> anyhow::Result<()>
 }
 
 fn eventually<T>(attempt: impl Fn() -> anyhow::Result<T>) -> anyhow::Result<T> {
-    let deadline = Instant::now() + SERVED_WITHIN;
-    loop {
-        match attempt() {
-            Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(200)),
-            result => return result,
-        }
-    }
+    let mut last = None;
+    blocking(SERVED_WITHIN, || last.insert(attempt()).is_ok());
+    last.expect("there was an attempt")
 }
 
 /// All that `who` has made.

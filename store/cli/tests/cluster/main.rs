@@ -12,10 +12,9 @@ mod harness;
 mod metrics;
 mod power;
 mod raft;
-mod settings;
 mod smoke;
 mod snapshot;
 mod start;
 mod terminate;
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_etcd");
+use fairlead_test_support::settings;

@@ -7,9 +7,9 @@ use fairlead_etcd_client::kv;
 use fairlead_proto::etcd::etcdserverpb::CompactionRequest;
 use fairlead_store::storage::engine::rocks::RocksEngine;
 use fairlead_store::storage::engine::{Engine as _, Family, schema};
+use fairlead_test_support::member::free_ports;
+use fairlead_test_support::wait::eventually;
 
-use super::member::free_ports;
-use super::node::eventually;
 use super::released::{expected, start, state, unpack};
 
 #[tokio::test]

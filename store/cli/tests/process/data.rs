@@ -9,8 +9,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use fairlead_etcd_client as etcd;
-
-use super::member::{Member, addresses, as_flags, free_ports};
+use fairlead_test_support::member::{Member, addresses, as_flags, free_ports};
 
 /// A lone member that has written and was killed; its flags.
 struct Written {

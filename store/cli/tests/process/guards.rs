@@ -3,9 +3,10 @@
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
+use fairlead_test_support::wait::PATIENCE;
 use rustls::ALL_VERSIONS;
 
-use super::node::{Node, PATIENCE, ports};
+use super::node::{Node, ports};
 use super::pki::{self, Pki};
 
 #[tokio::test]

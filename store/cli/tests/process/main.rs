@@ -15,10 +15,8 @@ mod gateway;
 mod guards;
 mod http2;
 mod manual;
-mod member;
 mod membership;
 mod migration;
-mod node;
 mod pki;
 mod pod;
 mod profile;
@@ -26,9 +24,6 @@ mod races;
 mod released;
 mod released_archive;
 mod restore;
-#[allow(dead_code, reason = "the tests of clusters use the rest")]
-#[path = "../cluster/settings.rs"]
-mod settings;
 mod tls;
 mod tools;
 mod wire;
@@ -39,10 +34,10 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use fairlead_chaos_tests::cluster::process::Target;
+use fairlead_test_support::member::{Member, addresses, as_flags, free_ports};
+use fairlead_test_support::{node, settings};
 
-use member::{Member, addresses, as_flags, free_ports};
-
-/// The binary under test. Files that the tests of `fairlead` share take it, and `TOP`, from the crate's root.
+/// The binary under test.
 const PROGRAM: &str = env!("CARGO_BIN_EXE_etcd");
 /// The top of the tree, from the directory in which the tests run.
 const TOP: &str = "../..";
@@ -69,6 +64,7 @@ fn a_wrong_command_line_ends_with_status_two_and_says_what_to_try() {
 
 #[test]
 fn version_and_help_go_to_stdout_with_status_zero_also_under_etcds_name() {
+    assert_eq!(fairlead_test_support::binary().canonicalize().unwrap(), std::fs::canonicalize(PROGRAM).unwrap());
     let folder = tempfile::tempdir().unwrap();
     let etcd = folder.path().join("etcd");
     std::os::unix::fs::symlink(PROGRAM, &etcd).unwrap();

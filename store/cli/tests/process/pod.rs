@@ -4,11 +4,12 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use fairlead_etcd_client::{Client, Credentials, Options, kv};
+use fairlead_test_support::wait::{PATIENCE, eventually};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use crate::node::{Node, PATIENCE, eventually, ports};
+use crate::node::{Node, ports};
 
 /// Lua's JSON encoder keeps 14 digits.
 const LUA_END: i64 = 100_000_000_000_000;

@@ -9,10 +9,9 @@ use fairlead_etcd_client::{self as etcd, Update};
 use fairlead_proto::etcd::{etcdserverpb as pb, mvccpb};
 use fairlead_store::storage::engine::rocks::{self, RocksEngine};
 use fairlead_store::storage::engine::{Engine as _, Family, schema};
+use fairlead_test_support::member::{Member, free_ports};
 use serde::Deserialize;
 use tempfile::TempDir;
-
-use super::member::{Member, free_ports};
 
 /// Relative to the crate, where cargo runs its tests.
 const FIXTURES: &str = "tests/fixtures";

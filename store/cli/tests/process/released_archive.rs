@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use fairlead_etcd_client as etcd;
+use fairlead_test_support::wait::eventually;
 use serde_json::Value;
 
-use super::node::eventually;
 use super::released::{expected, keys, leases, start, state, unpack};
 use super::restore::{snapshot, start_restored};
 

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::Command;
 
 use fairlead_etcd_client as etcd;
+use fairlead_test_support::member::Member;
 
-use super::member::Member;
 use super::released::{RELEASES, events, expected, keys, leases, start, state, unpack};
 
 /// Runs `fairlead snapshot` in `directory`; returns its output, or its error message.

@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use fairlead_etcd_client as etcd;
 use fairlead_store::base::config::Tls;
 use fairlead_store::base::net::tls::{Server, Side};
+use fairlead_test_support::member::{Member, addresses, as_flags, free_ports};
+use fairlead_test_support::wait::eventually;
 use tempfile::TempDir;
 
 use super::fairlead;
-use super::member::{Member, addresses, as_flags, free_ports};
-use super::node::{Node, eventually, ports};
+use super::node::{Node, ports};
 
 /// Two identities that know nothing of each other, as self-signed pairs.
 pub(crate) fn identity(folder: &Path, name: &str) -> (PathBuf, PathBuf) {

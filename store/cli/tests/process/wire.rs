@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use super::node::PATIENCE;
+use fairlead_test_support::wait::PATIENCE;
 
 pub(crate) const SETTINGS: u8 = 4;
 pub(crate) const PING: u8 = 6;

@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use fairlead_chaos_tests::cluster::process::{Cluster, PATIENT};
 use fairlead_chaos_tests::page::Page;
 use fairlead_store::storage::log;
+use fairlead_test_support::wait::{PATIENCE, eventually};
 
 use super::message::{base64, fields, grant_permission, key, message, name, password, range, role};
 use super::session::{
     AUTH_FAILED, BAD_TOKEN, DENIED, NO_USER, OK, OLD_REVISION, ROOT_PASSWORD, Session, USER_PASSWORD, start,
 };
 use super::settings::contains;
-use crate::node::{PATIENCE, eventually};
 
 async fn three(args: &[&str]) -> (Cluster, Vec<String>) {
     // No test here waits for an election, and a busy machine must not cause one.

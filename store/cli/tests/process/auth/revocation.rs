@@ -4,12 +4,13 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fairlead_test_support::wait::eventually;
 use tonic::codec::Streaming;
 
 use super::jwt::options;
 use super::message::{Message, fields, grant_role, key, message, name, password, range, role};
 use super::session::{AUTH_FAILED, BAD_TOKEN, OK, ROOT_PASSWORD, Session, USER_PASSWORD};
-use crate::node::{Node, eventually};
+use crate::node::Node;
 
 async fn start(flags: &str) -> (Node, Session) {
     let mut node = Node::new("http", &format!("--data-dir=d --unsafe-no-fsync --bcrypt-cost=4 {flags}"));

@@ -4,13 +4,14 @@ use std::io::{Read, Write};
 
 use bytes::{Buf, BufMut, Bytes};
 use fairlead_chaos_tests::cluster::process::{Cluster, Config, Target};
+use fairlead_test_support::wait::PATIENCE;
 use futures::StreamExt;
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder, Streaming};
 use tonic::transport::{Channel, Endpoint};
 
 use super::message::{Message, fields, grant_permission, grant_role, message, name, password};
-use crate::node::{Node, PATIENCE};
+use crate::node::Node;
 
 pub(super) const ROOT_PASSWORD: &str = "correct-horse-of-root";
 pub(super) const USER_PASSWORD: &str = "battery-staple-of-alice";

@@ -3,11 +3,13 @@
 use std::path::Path;
 use std::time::Duration;
 
+use fairlead_test_support::wait::PATIENCE;
+
 use super::jwt::options;
 use super::message::{base64, key, message};
 use super::session::{BAD_TOKEN, NO_USER, OK, ROOT_PASSWORD, Session};
 use crate::flags::Seen;
-use crate::node::{Node, PATIENCE};
+use crate::node::Node;
 use crate::pki::{Pair, Pki};
 
 /// Whether a file below `path` contains `text`.

@@ -1,11 +1,10 @@
 //! `etcd chaos` as a command: its exit statuses and what it says. The runs themselves are in `cluster/smoke.rs`.
 
-mod command;
 mod sweep;
 
 use std::fs;
 
-use command::{assert_status, kept, run_on_one_thread};
+use fairlead_test_support::chaos::{assert_status, kept, run_on_one_thread};
 
 #[test]
 fn exit_statuses_tell_usage_from_what_is_missing_and_from_what_cannot_be_judged() {

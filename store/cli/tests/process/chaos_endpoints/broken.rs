@@ -8,12 +8,12 @@ use std::time::Duration;
 use fairlead_chaos_tests::check::judge;
 use fairlead_chaos_tests::history::{Event, History, Outcome, Request};
 use fairlead_chaos_tests::report::Report;
+use fairlead_test_support::endpoints::{Run, config, start};
 use futures::{StreamExt as _, stream};
 use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::proxy::{self, Break, How};
-use super::support::{Run, config, start};
 use crate::PROGRAM;
 
 /// The kinds of request, as the run's table names them.

@@ -2,16 +2,15 @@
 
 mod broken;
 mod proxy;
-mod support;
 
 use fairlead_chaos_tests::cluster::process::{Config, PATIENT, Port, Target};
 use fairlead_etcd_client::pb::kv_client::KvClient;
 use fairlead_etcd_client::{Credentials, authpb, kv};
+use fairlead_test_support::endpoints::{Run, SECRET, balance, config, contents, start, write_and_compact};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
 
 use crate::PROGRAM;
-use support::{Run, SECRET, balance, config, contents, start, write_and_compact};
 
 /// Two runs with one seed, one of them through a load balancer, while a follower restarts and a client writes and compacts.
 async fn passes_while_in_use(mut config: Config) -> Run {

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use fairlead_etcd_client::{self as etcd, kv};
 use fairlead_store::offline::integrity;
+use fairlead_test_support::damage::cases::{Damage, Tree, is_exhaustive, record_starts};
+use fairlead_test_support::damage::subject::Subject;
+use fairlead_test_support::member::{addresses, as_flags, free_ports};
+use fairlead_test_support::wait::{PATIENCE, eventually};
 use rustix::process::Signal;
 
-use super::cases::{Damage, Tree, is_exhaustive, record_starts};
-use super::subject::Subject;
-use crate::member::{addresses, as_flags, free_ports};
-use crate::node::{PATIENCE, READY, eventually};
+use crate::node::READY;
 
 /// Two such values do not fit into one segment.
 const LARGE_BYTES: usize = 40 << 10;

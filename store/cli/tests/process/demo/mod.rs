@@ -1,15 +1,12 @@
 //! `etcd demo` on a pipe: what it says, what faults do, and that nothing is left behind.
 
-mod harness;
-
 use std::net::{TcpListener, UdpSocket};
 use std::process::Command;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
+use fairlead_test_support::demo::{Demo, assert_nothing_left, break_the_store, patient_store, pids};
 use rustix::process::Signal;
-
-use harness::{Demo, assert_nothing_left, break_the_store, patient_store, pids};
 
 /// How long the demos of other tests may keep port 2379.
 const PORT_FREE_WITHIN: Duration = Duration::from_secs(1_200);

@@ -2,9 +2,10 @@
 
 use fairlead_etcd_client::{kv, pb};
 use fairlead_store::state::member::member_id;
+use fairlead_test_support::wait::eventually;
 
 use super::Seen;
-use crate::node::{Node, eventually, ports};
+use crate::node::{Node, ports};
 
 pub(super) async fn identity(seen: &mut Seen) {
     let [advertised_client, advertised_peer] = ports().map(|port| [format!("http://127.0.0.1:{port}")]);

@@ -4,9 +4,10 @@ use std::time::{Duration, Instant};
 
 use fairlead_chaos_tests::page::Page;
 use fairlead_etcd_client::{Error, Update, kv, pb};
+use fairlead_test_support::wait::{PATIENCE, eventually};
 
 use super::Seen;
-use crate::node::{Node, PATIENCE, READY, eventually, ports};
+use crate::node::{Node, READY, ports};
 use crate::wire::{GOAWAY, Http2, PING, get};
 
 fn fails_with<T>(result: Result<T, Error>, message: &str) -> bool {

@@ -1,11 +1,12 @@
 //! TLS flags, on the client, metrics and peer listeners and on connections to peers.
 
+use fairlead_test_support::wait::PATIENCE;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ALL_VERSIONS, CipherSuite};
 use tokio::net::TcpListener;
 
 use super::Seen;
-use crate::node::{Node, PATIENCE, ports};
+use crate::node::{Node, ports};
 use crate::pki::{self, Pair, Pki};
 use crate::wire;
 

@@ -1,10 +1,11 @@
 //! The gateway as its clients use it: Patroni's requests, streams in both directions, clients that stall or leave.
 
 use fairlead_etcd_client::kv;
+use fairlead_test_support::wait::eventually;
 use serde_json::{Value, json};
 
 use super::wire::{CLOSE, Exchange, PING, PONG, TEXT, member, post, request, websocket};
-use crate::node::{Node, eventually};
+use crate::node::Node;
 
 /// `/service/demo/leader`.
 const LEADER: &str = "L3NlcnZpY2UvZGVtby9sZWFkZXI=";
@@ -141,7 +142,7 @@ async fn a_watcher_that_stalls_delays_no_write_and_misses_no_event() {
 
 #[tokio::test]
 async fn streams_end_with_an_error_when_the_member_stops() {
-    use crate::member::{Member, addresses, as_flags, free_ports};
+    use fairlead_test_support::member::{Member, addresses, as_flags, free_ports};
 
     let (directory, ports) = (tempfile::tempdir().unwrap(), free_ports());
     let mut member = Member::start(directory.path(), &as_flags(&addresses("http", ports)), &[]);

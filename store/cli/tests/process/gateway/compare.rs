@@ -6,11 +6,12 @@ use std::net::TcpStream;
 use std::process::Stdio;
 
 use fairlead_chaos_tests::cluster::process::Target;
+use fairlead_test_support::member::{addresses, as_flags};
+use fairlead_test_support::wait::eventually;
 use serde_json::{Value, json};
 
 use super::wire::{TEXT, member, request, websocket};
-use crate::member::{addresses, as_flags};
-use crate::node::{eventually, ports};
+use crate::node::ports;
 
 /// A row is `HOW PATH BODY`. How the responses are compared:
 /// - `=`: the status and the whole body; `code`: the status and the error's code; `keys`: the status, and that we send

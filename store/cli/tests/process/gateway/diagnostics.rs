@@ -3,9 +3,11 @@
 use std::io::Read as _;
 use std::path::Path;
 
+use fairlead_test_support::wait::eventually;
+
 use super::wire::{Exchange, member, post, request};
 use crate::flags::Seen;
-use crate::node::{Node, eventually};
+use crate::node::Node;
 
 fn gunzip(compressed: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use fairlead_etcd_client::kv;
+use fairlead_test_support::wait::eventually;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -14,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::wire::{post, request};
 use crate::flags::Seen;
-use crate::node::{Node, eventually, ports};
+use crate::node::{Node, ports};
 
 fn varint(bytes: &mut &[u8]) -> usize {
     let length = bytes.iter().position(|byte| byte & 0x80 == 0).unwrap() + 1;

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 
+use fairlead_test_support::wait::PATIENCE;
 use serde_json::Value;
 
-use crate::node::{Node, PATIENCE};
+use crate::node::Node;
 
 /// A running member with `args`.
 pub(super) async fn member(args: &str) -> Node {

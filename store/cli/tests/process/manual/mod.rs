@@ -1,9 +1,7 @@
 //! The manual against the binary: the commands of the pages about a single member work.
 
-#[allow(dead_code, reason = "the tests of `fairlead` use the rest")]
-mod page;
-
-use page::{Machines, Page, eventually};
+use fairlead_test_support::manual::{Machines, Page};
+use fairlead_test_support::wait::{PATIENCE, blocking};
 
 use crate::node::READY;
 
@@ -54,7 +52,7 @@ fn the_gateway_and_auth_examples_work() {
     let mut gateway = Page::open("store/gateway.md");
     assert!(machines.run(1, &gateway.next("/v3/kv/range")).contains(r#""value":"YmFy""#));
     let watch = machines.start(1, &gateway.next("/v3/watch"));
-    assert!(eventually(|| watch.stdout().contains(r#""created":true"#)), "{}", watch.stderr());
+    assert!(blocking(PATIENCE, || watch.stdout().contains(r#""created":true"#)), "{}", watch.stderr());
 
     machines.run(1, &Page::open("store/auth.md").next("auth enable"));
     let mut denied = machines.start(1, "etcdctl --user alice:wonder get foo");

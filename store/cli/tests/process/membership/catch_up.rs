@@ -1,10 +1,11 @@
 //! A member that needs a snapshot, while either side is killed at each step of the transfer.
 
 use fairlead_etcd_client::kv;
+use fairlead_test_support::wait::eventually;
 
 use super::harness::found;
 use super::sick::{http, make_first_lead};
-use crate::node::{Node, eventually, ports};
+use crate::node::{Node, ports};
 
 /// Returns whether anything of a transfer is left in the member's state directory.
 fn has_leftovers(server: &Node) -> bool {

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fairlead_etcd_client::{self as etcd, kv};
+use fairlead_test_support::wait::{PATIENCE, eventually};
 
 use super::harness::{found, id_of, named, remove};
-use crate::node::{Node, PATIENCE, eventually};
+use crate::node::Node;
 use crate::pki::Pki;
 
 /// With fsync, a slow disk would take longer to save a vote than an election lasts.

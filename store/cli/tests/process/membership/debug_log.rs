@@ -1,11 +1,11 @@
 //! What the log says about requests and elections.
 
 use fairlead_etcd_client::kv;
+use fairlead_test_support::wait::eventually;
 use rustix::process::Signal;
 
 use super::harness::{found, id_of};
 use super::sick::make_first_lead;
-use crate::node::eventually;
 
 #[tokio::test]
 async fn debug_lines_explain_a_request_and_an_election_and_hold_no_values() {

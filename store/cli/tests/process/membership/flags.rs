@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use fairlead_etcd_client::{self as etcd, kv, pb};
 use fairlead_store::storage::engine::{Batch, Direction, Family};
+use fairlead_test_support::wait::eventually;
 
 use super::harness::{found, id_of};
 use crate::flags::Seen;
-use crate::node::{Node, eventually, ports};
+use crate::node::{Node, ports};
 
 pub(super) async fn limits(seen: &mut Seen) {
     let [first, mut second, _third] = found("--max-learners=2 --strict-reconfig-check=false").await;

@@ -1,41 +1,13 @@
 //! Clusters whose members are founded, added and removed one by one.
 
 use fairlead_etcd_client as etcd;
+use fairlead_test_support::wait::eventually;
 
-use crate::node::{Node, eventually};
+use crate::node::Node;
 
 /// A member that is not started yet, with its data in `data`.
 pub(super) fn named(scheme: &str, name: &str, args: &str) -> Node {
     Node::new(scheme, &format!("--name={name} --data-dir=data {args}"))
-}
-
-impl Node {
-    /// Has the cluster add this member as a learner, starts it as `etcdctl member add` says, and has it promoted. Returns its id.
-    pub(super) async fn join(&mut self, name: &str, cluster: &etcd::Client) -> u64 {
-        let urls = vec![self.peer_url.clone()];
-        let mut members = Vec::new();
-        let added = eventually(async || {
-            // Rejected until the voters have been connected for a while. After a timeout, the list shows the outcome.
-            cluster.member_add(urls.clone(), true).await.ok();
-            members = cluster.member_list(true).await.map(|list| list.members).unwrap_or_default();
-            members.iter().any(|member| member.peer_ur_ls == urls)
-        });
-        assert!(added.await, "{name} is not added");
-        let id = members.iter().find(|member| member.peer_ur_ls == urls).unwrap().id;
-        let named =
-            members.iter().map(|it| format!("{}={}", if it.id == id { name } else { &it.name }, it.peer_ur_ls[0]));
-        let initial = named.collect::<Vec<_>>().join(",");
-        self.add(&format!("--initial-cluster={initial} --initial-cluster-state=existing"));
-        self.launch().await;
-        self.ready().await;
-        let promoted = eventually(async || {
-            cluster.member_promote(id).await.ok();
-            let listed = cluster.member_list(true).await;
-            listed.is_ok_and(|list| list.members.iter().any(|member| member.id == id && !member.is_learner))
-        });
-        assert!(promoted.await, "{name} is not promoted: {}", self.log());
-        id
-    }
 }
 
 /// A running cluster of `N` founders.

@@ -3,12 +3,13 @@
 use std::process::Stdio;
 
 use fairlead_etcd_client::kv;
+use fairlead_test_support::wait::{PATIENCE, eventually};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
 
 use super::harness::{found, named};
 use crate::flags::Seen;
-use crate::node::{Node, PATIENCE, eventually, ports};
+use crate::node::{Node, ports};
 
 fn etcdctl(nodes: &[&Node], args: &str) -> Command {
     let endpoints: Vec<_> = nodes.iter().map(|node| format!("127.0.0.1:{}", node.client_port)).collect();

@@ -4,9 +4,10 @@ use std::io::{Read as _, Write as _};
 use std::process::Command;
 
 use fairlead_etcd_client::kv;
+use fairlead_test_support::wait::eventually;
 
 use super::harness::{found, id_of, named};
-use crate::node::{Node, eventually, ports};
+use crate::node::{Node, ports};
 
 pub(super) fn http(port: u16, request_line: &str, body: &str) -> String {
     let (mut stream, mut response) = (std::net::TcpStream::connect(("127.0.0.1", port)).unwrap(), String::new());

@@ -1,11 +1,12 @@
 //! Snapshots whose receiver cannot store them, or whose sender is paused.
 
 use fairlead_etcd_client::kv;
+use fairlead_test_support::wait::eventually;
 use rustix::process::Signal;
 
 use super::harness::found;
 use super::sick::{http, make_first_lead};
-use crate::node::{Node, eventually, ports};
+use crate::node::{Node, ports};
 
 const FAILED: &str = "the peer did not install the snapshot";
 

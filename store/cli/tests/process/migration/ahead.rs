@@ -5,15 +5,16 @@ use std::process::Stdio;
 
 use fairlead_etcd_client::kv;
 use fairlead_task::SpawnBoxed as _;
+use fairlead_test_support::migration::{Server, assert_auth, enable_auth, fairlead, output, populate};
+use fairlead_test_support::wait::{PATIENCE, eventually};
 use rustix::process::{Pid, Signal};
 use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 
 use super::directories::{Acknowledged, LAGGING_DATABASE, start_all, write_until_aborted};
-use super::harness::{Server, assert_auth, enable_auth, fairlead, output, populate, real_etcd};
+use super::real_etcd;
 use super::rolling::{assert_has_all, assert_no_snapshot};
 use super::served::served;
-use crate::node::{PATIENCE, eventually};
 
 const ADOPTED: &str = "using the state that was converted ahead";
 const IN_FULL: &str = "importing in full";

@@ -7,14 +7,15 @@ use std::path::{Path, PathBuf};
 use fairlead_chaos_tests::page::Page;
 use fairlead_etcd_client::{self as etcd, kv};
 use fairlead_proto::etcd::etcdserverpb as pb;
+use fairlead_test_support::migration::{Server, assert_auth, enable_auth, etcdutl, fairlead, output, populate};
+use fairlead_test_support::wait::eventually;
 use rustix::process::Signal;
 use serde_json::Value;
 use tokio::process::Command;
 
-use super::harness::{Server, assert_auth, enable_auth, etcdutl, fairlead, output, populate};
 use super::served::served;
 use crate::flags::Seen;
-use crate::node::{Node, eventually};
+use crate::node::Node;
 
 pub(super) async fn snapshot(directory: &Path, args: &str) -> Result<String, String> {
     etcdutl(&fairlead(), directory, &format!("snapshot {args}")).await

@@ -3,11 +3,12 @@
 use std::fs;
 
 use fairlead_etcd_client::kv;
+use fairlead_test_support::migration::{Server, fairlead};
+use fairlead_test_support::wait::eventually;
 
-use super::harness::{Server, fairlead};
 use super::served::served;
 use crate::flags::Seen;
-use crate::node::{Node, eventually};
+use crate::node::Node;
 
 /// The names of the finished backups, oldest first.
 fn backups(node: &Node) -> Vec<String> {

@@ -3,8 +3,9 @@
 use std::fs;
 
 use fairlead_etcd_client::kv;
+use fairlead_test_support::migration::{Server, assert_auth, enable_auth, fairlead, output, populate};
 
-use super::harness::{Server, assert_auth, enable_auth, fairlead, output, populate, real_etcd};
+use super::real_etcd;
 use super::served::served;
 
 const AS_ROOT: &str = "--user=root:root-password";

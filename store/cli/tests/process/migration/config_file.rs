@@ -5,7 +5,7 @@ use std::fs;
 use fairlead_etcd_client::kv;
 use tokio::process::Command;
 
-use super::harness::real_etcd;
+use super::real_etcd;
 use crate::node::{Node, url};
 use crate::released::{self, RELEASES};
 
@@ -69,7 +69,7 @@ async fn a_flag_does_not_open_restored_data_before_its_first_start() {
     node.start().await;
     let etcd = async |directory, line: &str| {
         let mut command = Command::new(crate::PROGRAM);
-        super::harness::output(command.args(line.split(' ')).current_dir(directory)).await.unwrap()
+        fairlead_test_support::migration::output(command.args(line.split(' ')).current_dir(directory)).await.unwrap()
     };
     etcd(node.path(""), &format!("snapshot save saved.db --endpoints={}", url(node.client_port))).await;
     node.kill().await;

@@ -7,11 +7,12 @@ use fairlead_chaos_tests::cluster::process::Target;
 use fairlead_etcd_client::{self as etcd, kv};
 use fairlead_proto::etcd::etcdserverpb as pb;
 use fairlead_task::SpawnBoxed as _;
+use fairlead_test_support::migration::{Server, assert_auth, enable_auth, fairlead, populate};
+use fairlead_test_support::wait::eventually;
 use rustix::process::Signal;
 
-use super::harness::{Server, assert_auth, enable_auth, fairlead, populate, real_etcd};
+use super::real_etcd;
 use super::served::served;
-use crate::node::eventually;
 
 /// Keeps etcd from committing its database, so that the writes are in the WAL only.
 pub(super) const LAGGING_DATABASE: &str = " --backend-batch-interval=1h --backend-batch-limit=1000000";

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use fairlead_chaos_tests::cluster::process::Target;
 use fairlead_etcd_client::kv;
+use fairlead_test_support::migration::{Server, fairlead, output};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
@@ -14,7 +15,7 @@ use rustix::process::Signal;
 use tokio::process::Command;
 
 use super::directories::start_all;
-use super::harness::{Server, fairlead, output, real_etcd};
+use super::real_etcd;
 
 const INSIDE: &str = "FAIRLEAD_IN_MOUNT_NAMESPACE";
 

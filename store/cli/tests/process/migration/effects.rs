@@ -3,11 +3,12 @@
 use fairlead_etcd_client::kv;
 use fairlead_proto::etcd::authpb::permission::Type;
 use fairlead_proto::etcd::etcdserverpb::{self as pb, auth_client::AuthClient};
+use fairlead_test_support::migration::{Server, enable_auth, fairlead};
 use rustix::process::Signal;
 use tonic::transport::{Channel, Endpoint};
 
 use super::directories::LAGGING_DATABASE;
-use super::harness::{Server, enable_auth, fairlead, real_etcd};
+use super::real_etcd;
 use super::served::served;
 
 /// The bcrypt hash of `secret`, in base64.

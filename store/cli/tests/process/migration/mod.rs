@@ -1,5 +1,7 @@
 //! Moving from etcd and back, and scheduled backups. etcd is the one in `FAIRLEAD_ETCD_BIN`, or else on the `PATH`.
 
+use fairlead_chaos_tests::cluster::process::Target;
+
 mod ahead;
 mod archive;
 mod back;
@@ -9,7 +11,6 @@ mod config_file;
 mod directories;
 mod disks;
 mod effects;
-mod harness;
 mod newer_etcd;
 mod omissions;
 mod replay;
@@ -34,4 +35,8 @@ crate::flags::scenarios! {
     backups::scheduled_backups => "backup-dir backup-interval backup-retention";
     omissions::dropped_v2_keys => "v2-deprecation";
     timelines::encryption => "archive-key-file archive-name";
+}
+
+fn real_etcd() -> Option<Target> {
+    Target::etcd().inspect_err(|error| fairlead_dev::skip!("{error}")).ok()
 }

@@ -2,10 +2,11 @@
 
 use fairlead_etcd_client::kv;
 use fairlead_proto::etcd::etcdserverpb as pb;
+use fairlead_test_support::migration::{Server, fairlead, output};
 use rustix::process::Signal;
 use tokio::process::Command;
 
-use super::harness::{Server, fairlead, output, real_etcd};
+use super::real_etcd;
 use crate::flags::Seen;
 use crate::node::Node;
 
@@ -47,7 +48,7 @@ pub(super) async fn dropped_v2_keys(seen: &mut Seen) {
     node.launch_with(&mut Command::new(crate::real_etcd())).await;
     let url = format!("{}/v2/keys/a?value=1", crate::node::url(node.client_port));
     let put = async || output(Command::new("curl").args(["-sf", "--noproxy", "*", "-X", "PUT", &url])).await.is_ok();
-    assert!(crate::node::eventually(put).await);
+    assert!(fairlead_test_support::wait::eventually(put).await);
     node.signal(Signal::TERM);
     node.exit().await;
     let is_refused = node.fails_with("").await.contains("keys of the v2 API");

@@ -7,6 +7,7 @@ use fairlead_proto::etcd::etcdserverpb::{
     self as pb, auth_client::AuthClient, kv_client::KvClient, lease_client::LeaseClient,
     maintenance_client::MaintenanceClient,
 };
+use fairlead_test_support::migration::{Server, enable_auth, fairlead};
 use pb::AlarmType::{Corrupt, Nospace};
 use pb::alarm_request::AlarmAction;
 use pb::request_op::Request;
@@ -17,7 +18,7 @@ use rustix::process::Signal;
 use tonic::transport::Endpoint;
 
 use super::directories::LAGGING_DATABASE;
-use super::harness::{Server, enable_auth, fairlead, real_etcd};
+use super::real_etcd;
 use super::served::served;
 
 #[derive(Clone, Debug)]

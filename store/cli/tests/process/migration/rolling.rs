@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use fairlead_etcd_client::kv;
 use fairlead_task::SpawnBoxed as _;
+use fairlead_test_support::migration::{Server, fairlead, output, populate};
+use fairlead_test_support::wait::eventually;
 use rustix::process::Signal;
 use tokio::process::Command;
 use tokio::task::JoinSet;
 
 use super::directories::{Acknowledged, start_all, write_until_aborted};
-use super::harness::{Server, fairlead, output, populate, real_etcd};
+use super::real_etcd;
 use super::served::served;
-use crate::node::eventually;
 
 const ACCEPTED: &str = "established TCP streaming connection with remote peer";
 

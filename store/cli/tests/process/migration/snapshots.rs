@@ -5,9 +5,10 @@ use std::fs;
 use fairlead_chaos_tests::cluster::process::Target;
 use fairlead_etcd_client::kv;
 use fairlead_proto::etcd::etcdserverpb as pb;
+use fairlead_test_support::migration::{Server, assert_auth, enable_auth, fairlead, populate};
 use rustix::process::Signal;
 
-use super::harness::{Server, assert_auth, enable_auth, fairlead, populate, real_etcd};
+use super::real_etcd;
 use super::served::served;
 
 const AS_ROOT: &str = "--user=root:root-password";

@@ -6,14 +6,15 @@ use std::path::Path;
 use fairlead_chaos_tests::page::Page;
 use fairlead_etcd_client::kv;
 use fairlead_proto::etcd::etcdserverpb as pb;
+use fairlead_test_support::migration::{Server, fairlead, output};
+use fairlead_test_support::wait::eventually;
 use rustix::process::Signal;
 use serde_json::Value;
 use tokio::process::Command;
 
 use super::archive::{alone, archived, files, put, ranges, snapshot, start};
-use super::harness::{Server, fairlead, output};
 use crate::flags::Seen;
-use crate::node::{Node, eventually};
+use crate::node::Node;
 
 /// The key whose bytes are all 0x42.
 const SECRET_KEY: &str = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";

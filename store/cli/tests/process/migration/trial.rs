@@ -3,14 +3,15 @@
 use std::process::Stdio;
 
 use fairlead_etcd_client::{kv, pb};
+use fairlead_test_support::migration::{Server, enable_auth, fairlead, populate};
+use fairlead_test_support::wait::PATIENCE;
 use rustix::process::Signal;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::process::{Child, ChildStdout, Command};
 
 use super::directories::start_all;
-use super::harness::{Server, enable_auth, fairlead, populate, real_etcd};
+use super::real_etcd;
 use super::replay::{Caller, Step, jwt_flag};
-use crate::node::PATIENCE;
 
 struct Trial {
     process: Child,

@@ -4,6 +4,8 @@ use fairlead_chaos_tests::cluster::process::Target;
 use fairlead_etcd_client::kv;
 use fairlead_proto::etcd::etcdserverpb as pb;
 use fairlead_task::SpawnBoxed as _;
+use fairlead_test_support::migration::{Server, fairlead, populate};
+use fairlead_test_support::wait::eventually;
 use pb::compare::TargetUnion;
 use pb::kv_client::KvClient;
 use pb::request_op::Request as Op;
@@ -13,9 +15,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
 use super::directories::{Acknowledged, start_all, write_until_aborted};
-use super::harness::{Server, fairlead, populate};
 use super::rolling::assert_has_all;
-use crate::node::eventually;
 
 const KEY: &str = "/once";
 

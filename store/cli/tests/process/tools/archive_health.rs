@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fairlead_etcd_client::kv;
 
-use super::{alone, archived, cluster, eventually, leader, run, shell, start_all, stop, url};
+use super::{alone, archived, archived_within, cluster, eventually, leader, run, shell, start_all, stop, url};
 use crate::node::Node;
 
 const ARCHIVE: &str = "--data-dir=d --unsafe-no-fsync --archive-to=archive --archive-interval=100ms";
@@ -281,8 +281,7 @@ async fn a_leader_that_reaches_the_destination_and_cannot_upload_hands_over() {
         nodes[leader(&nodes).await].client().move_leader(id).await.unwrap();
         let revision = put(failing, "after").await;
         // A leader tries for 35 s.
-        tokio::time::sleep(Duration::from_secs(30)).await;
-        archived(&nodes[2], revision).await;
+        archived_within(Duration::from_secs(90), &nodes[2], revision).await;
     };
     tokio::join!(hands_over(false), hands_over(true));
 }

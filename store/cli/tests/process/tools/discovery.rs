@@ -1,6 +1,7 @@
 //! First starts that find their cluster: by a name server of the test's own, and through etcd or Fairlead as the discovery service.
 
 use fairlead_etcd_client::kv;
+use fairlead_test_support::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process};
 use simple_dns::rdata::{RData, SRV};
 use simple_dns::{CLASS, Name, Packet, RCODE, ResourceRecord};
@@ -10,7 +11,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{etcdctl, fairlead, finish, real_etcd, unused_url, url};
 use crate::flags::Seen;
-use crate::node::{Node, READY, eventually};
+use crate::node::{Node, READY};
 use crate::pki::Pki;
 
 const WAITING: &str = "waiting for peers";

@@ -21,11 +21,13 @@ mod systemd;
 mod undelete;
 
 use std::process::Stdio;
+use std::time::Duration;
 
+use fairlead_test_support::wait::{PATIENCE, eventually, within};
 use tokio::process::{Child, Command};
 use tonic::transport::{Channel, Endpoint};
 
-use crate::node::{Node, PATIENCE, cluster, eventually, patient, ports, url};
+use crate::node::{Node, cluster, patient, ports, url};
 use crate::settings::program;
 
 crate::flags::scenarios! {
@@ -112,12 +114,16 @@ async fn etcdctl(line: &str) -> String {
 
 /// Waits until a timeline in the directory `archive` of `node` ends at `revision`.
 async fn archived(node: &Node, revision: i64) {
+    archived_within(PATIENCE, node, revision).await;
+}
+
+async fn archived_within(patience: Duration, node: &Node, revision: i64) {
     let (mut listed, end) = (String::new(), format!(" to {revision}, "));
     let is_there = async || {
         listed = finish(&mut fairlead(node, "snapshot ls archive")).await.stdout;
         listed.contains(&end)
     };
-    assert!(eventually(is_there).await, "{revision}: {listed}\n{}", node.log());
+    assert!(within(patience, is_there).await, "{revision}: {listed}\n{}", node.log());
 }
 
 /// A connection whose calls are not repeated.

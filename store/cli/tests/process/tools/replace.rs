@@ -3,10 +3,11 @@
 use std::process::Stdio;
 
 use fairlead_etcd_client::kv;
+use fairlead_test_support::wait::eventually;
 use tokio::process::Child;
 
 use super::{cluster, etcdctl, fairlead, finish, patient, real_etcd, url};
-use crate::node::{Node, eventually};
+use crate::node::Node;
 
 fn ours(node: &Node) -> Child {
     fairlead(node, "store").args(&node.args).spawn().unwrap()

@@ -131,7 +131,7 @@ async fn a_manifest_that_lists_replaced_tables_loses_nothing() {
         fill(&node, 3).await;
         compact(&node, 1 + 3 * round).await;
     }
-    assert!(crate::node::eventually(async || tables.iter().any(|table| !table.exists())).await);
+    assert!(fairlead_test_support::wait::eventually(async || tables.iter().any(|table| !table.exists())).await);
     node.kill().await;
     damage(&member, "entry:0", &values);
     // Removes the inputs of a compaction that the kill has interrupted. Only the manifest tells them from live tables.

@@ -4,12 +4,13 @@
 //! `etcd $DAEMON_ARGS`. It has no `SuccessExitStatus`, so a stop must not end with status 143.
 
 use fairlead_etcd_client::kv;
+use fairlead_test_support::wait::PATIENCE;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::net::UnixDatagram;
 use tokio::process::{Child, Command};
 
 use super::{etcdctl, url};
-use crate::node::{Node, PATIENCE};
+use crate::node::Node;
 
 /// Like `systemctl start`: returns once the member has reported that it is ready. `defaults` has lines of `NAME="value"`.
 async fn start_unit(node: &Node, host: &str, defaults: &str) -> Child {

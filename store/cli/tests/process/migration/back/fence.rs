@@ -5,15 +5,16 @@ use std::time::Duration;
 use fairlead_etcd_client::{self as etcd, kv, pb};
 use fairlead_store::state::fence::{MESSAGE, PATH};
 use fairlead_task::SpawnBoxed as _;
+use fairlead_test_support::migration::{Server, assert_auth, enable_auth, fairlead, populate};
+use fairlead_test_support::wait::eventually;
 use rustix::process::Signal;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Command;
 
 use super::{ROOT, assert_fails, back, on_cluster, on_member};
 use crate::migration::directories::{Acknowledged, start_all, write_until_aborted};
-use crate::migration::harness::{Server, assert_auth, enable_auth, fairlead, populate, real_etcd};
+use crate::migration::real_etcd;
 use crate::migration::served::served;
-use crate::node::eventually;
 use crate::released;
 
 #[track_caller]

@@ -4,9 +4,8 @@ mod fence;
 mod settings;
 mod switch;
 
+use fairlead_test_support::migration::{Server, output};
 use tokio::process::Command;
-
-use super::harness::{Server, output};
 
 const ROOT: &str = "--user=root:root-password";
 

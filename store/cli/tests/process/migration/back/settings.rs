@@ -6,6 +6,8 @@ use std::process::Stdio;
 
 use fairlead_chaos_tests::cluster::process::{Port, Target};
 use fairlead_etcd_client::{self as etcd, kv, pb};
+use fairlead_test_support::migration::{Server, fairlead, output};
+use fairlead_test_support::wait::{PATIENCE, eventually};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -14,8 +16,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
 
 use super::{assert_fails, on_cluster, on_member};
-use crate::migration::harness::{Server, fairlead, output, real_etcd};
-use crate::node::{PATIENCE, READY, eventually};
+use crate::migration::real_etcd;
+use crate::node::READY;
 use crate::pki::{self, Pair, Pki};
 
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -4,13 +4,14 @@ use std::fs::File;
 use std::os::unix::process::ExitStatusExt as _;
 
 use fairlead_etcd_client::kv;
+use fairlead_test_support::migration::{Server, fairlead, output, populate};
+use fairlead_test_support::wait::eventually;
 use rustix::process::Signal;
 use tokio::process::Command;
 
 use super::{assert_fails, back, member_flags, on_cluster, on_member};
-use crate::migration::harness::{Server, fairlead, output, populate, real_etcd};
+use crate::migration::real_etcd;
 use crate::migration::served::served;
-use crate::node::eventually;
 
 async fn copy(server: &Server, from: &str, to: &str) {
     output(Command::new("cp").args(["-a", from, to]).current_dir(server.path(""))).await.unwrap();

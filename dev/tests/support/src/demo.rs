@@ -11,24 +11,24 @@ use std::time::{Duration, Instant};
 use regex::Regex;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::node::PATIENCE;
+use crate::wait::PATIENCE;
 
 /// Runs our store with a long election timeout, so that only the test's faults cause elections.
-pub(super) fn patient_store() -> String {
-    format!("--store-binary={}/e2e/patient-store.sh", crate::TOP)
+pub fn patient_store() -> String {
+    format!("--store-binary={}/e2e/patient-store.sh", crate::top().display())
 }
 
-pub(super) struct Demo {
-    pub(super) child: Child,
+pub struct Demo {
+    pub child: Child,
     /// Closed when `None`.
-    pub(super) input: Option<ChildStdin>,
-    pub(super) lines: Receiver<String>,
+    pub input: Option<ChildStdin>,
+    pub lines: Receiver<String>,
     /// All that was said, in the form of [`level`].
-    pub(super) heard: RefCell<HashSet<String>>,
+    pub heard: RefCell<HashSet<String>>,
 }
 
 /// Without what differs from run to run: numbers, names, paths, and which ports others use.
-pub(super) fn level(line: &str) -> String {
+pub fn level(line: &str) -> String {
     let rules = [(r" \(in use by others[^)]*\)", ""), (r"KUBECONFIG=\S+/", "KUBECONFIG=…/"), (r"\d+(\.\d+)?", "0")];
     let replace = |text: String, (pattern, with): (&str, &str)| {
         Regex::new(pattern).unwrap().replace_all(&text, with).into_owned()
@@ -37,11 +37,11 @@ pub(super) fn level(line: &str) -> String {
 }
 
 impl Demo {
-    pub(super) fn start(args: &[&str]) -> Self {
-        let mut child = Command::new(crate::PROGRAM)
+    pub fn start(args: &[&str]) -> Self {
+        let mut child = Command::new(crate::binary())
             .args(["demo"])
             .args(args)
-            .envs([("STORE_PROGRAM", crate::PROGRAM), ("STORE_ROLE", "store")])
+            .envs([("STORE_PROGRAM", crate::binary()), ("STORE_ROLE", "store".into())])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -52,12 +52,12 @@ impl Demo {
         Demo { input: child.stdin.take(), child, lines, heard: RefCell::default() }
     }
 
-    pub(super) fn type_in(&mut self, line: &str) {
+    pub fn type_in(&mut self, line: &str) {
         writeln!(self.input.as_ref().unwrap(), "{line}").unwrap();
     }
 
     /// The rest of the next line that begins so; every line on the way must have its prefix.
-    pub(super) fn said(&self, wanted: &str) -> String {
+    pub fn said(&self, wanted: &str) -> String {
         let deadline = Instant::now() + PATIENCE;
         let mut seen = Vec::new();
         loop {
@@ -79,7 +79,7 @@ impl Demo {
     }
 
     /// State and pid of each member, and the verdict's line.
-    pub(super) fn status(&mut self) -> (Vec<(String, Option<u32>)>, String) {
+    pub fn status(&mut self) -> (Vec<(String, Option<u32>)>, String) {
         self.type_in("status");
         let members = ["n1", "n2", "n3"].map(|name| {
             let line = self.said(&format!("ok status {name} "));
@@ -90,11 +90,11 @@ impl Demo {
         (members.to_vec(), verdict)
     }
 
-    pub(super) fn signal(&self, signal: Signal) {
+    pub fn signal(&self, signal: Signal) {
         send(self.child.id(), signal);
     }
 
-    pub(super) fn ended(&mut self) -> ExitStatus {
+    pub fn ended(&mut self) -> ExitStatus {
         let deadline = Instant::now() + PATIENCE;
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
@@ -105,7 +105,7 @@ impl Demo {
         }
     }
 
-    pub(super) fn folder(&self) -> PathBuf {
+    pub fn folder(&self) -> PathBuf {
         PathBuf::from(self.said("ok folder ").split(' ').next().unwrap())
     }
 }
@@ -123,13 +123,13 @@ fn send(pid: u32, signal: Signal) {
     kill_process(Pid::from_raw(pid.try_into().unwrap()).unwrap(), signal).unwrap();
 }
 
-pub(super) fn pids(members: &[(String, Option<u32>)]) -> Vec<u32> {
+pub fn pids(members: &[(String, Option<u32>)]) -> Vec<u32> {
     members.iter().filter_map(|(_, pid)| *pid).collect()
 }
 
 /// The guard of a demo that was killed works after its end, so this asks until it has.
 #[track_caller]
-pub(super) fn assert_nothing_left(pids: &[u32], folder: &Path) {
+pub fn assert_nothing_left(pids: &[u32], folder: &Path) {
     let left = || {
         let alive = pids.iter().filter(|pid| Path::new(&format!("/proc/{pid}/cmdline")).exists());
         (alive.copied().collect::<Vec<_>>(), folder.exists())
@@ -142,7 +142,7 @@ pub(super) fn assert_nothing_left(pids: &[u32], folder: &Path) {
 }
 
 /// Plays `failover` and each fault of the members, and checks what the demo says. It leaves `n2` dead.
-pub(super) fn break_the_store(demo: &mut Demo) {
+pub fn break_the_store(demo: &mut Demo) {
     let (members, verdict) = demo.status();
     assert!(members.iter().all(|(state, _)| state == "running"), "{members:?}");
     assert!(verdict.starts_with("ok quorum n"), "{verdict}");

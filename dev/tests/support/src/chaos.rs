@@ -4,11 +4,11 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 fn chaos(args: &[&str]) -> Output {
-    Command::new(crate::PROGRAM).arg("chaos").args(args).output().expect("the binary runs")
+    Command::new(crate::binary()).arg("chaos").args(args).output().expect("the binary runs")
 }
 
 #[track_caller]
-pub(super) fn assert_status(args: &[&str], status: i32, words: &str) {
+pub fn assert_status(args: &[&str], status: i32, words: &str) {
     let output = chaos(args);
     let said = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert_eq!(output.status.code(), Some(status), "{args:?}: {said}");
@@ -16,9 +16,9 @@ pub(super) fn assert_status(args: &[&str], status: i32, words: &str) {
 }
 
 /// Runs a scenario with one thread in each process, and checks that its report says so. Returns the exit status and the output.
-pub(super) fn run_on_one_thread(scenario: &str, out: &Path) -> (Option<i32>, String) {
+pub fn run_on_one_thread(scenario: &str, out: &Path) -> (Option<i32>, String) {
     let (variable, value) = crate::settings::one_thread();
-    let mut command = Command::new(crate::PROGRAM);
+    let mut command = Command::new(crate::binary());
     command.args(["chaos", "run", scenario, "--out"]).arg(out).env(variable, value);
     let output = command.output().expect("the binary runs");
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
@@ -29,7 +29,7 @@ pub(super) fn run_on_one_thread(scenario: &str, out: &Path) -> (Option<i32>, Str
 }
 
 /// A history that is kept in the tree.
-pub(super) fn kept(name: &str) -> String {
-    let path = Path::new(crate::TOP).join("chaos-tests/histories").join(name);
+pub fn kept(name: &str) -> String {
+    let path = crate::top().join("chaos-tests/histories").join(name);
     path.to_str().expect("the tree has a name").to_owned()
 }

@@ -6,14 +6,13 @@
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 
-use crate::node::PATIENCE;
+use crate::wait::{PATIENCE, blocking};
 
 /// Cheap settings that tolerate a loaded machine.
 const VARIABLES: [(&str, &str); 5] = [
@@ -26,12 +25,12 @@ const VARIABLES: [(&str, &str); 5] = [
 ];
 
 /// Reads a file by its path from the top of the tree.
-pub(super) fn read(path: &str) -> String {
-    fs::read_to_string(Path::new(crate::TOP).join(path)).unwrap()
+pub fn read(path: &str) -> String {
+    fs::read_to_string(crate::top().join(path)).unwrap()
 }
 
 /// The contents of the fenced blocks of one language, without their indentation.
-pub(super) fn blocks(text: &str, language: &str) -> VecDeque<String> {
+pub fn blocks(text: &str, language: &str) -> VecDeque<String> {
     let fenced = text.split("```").skip(1).step_by(2);
     let bodies = fenced.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'));
     bodies
@@ -43,19 +42,19 @@ pub(super) fn blocks(text: &str, language: &str) -> VecDeque<String> {
 }
 
 /// The `sh` blocks of a page. Dropping it fails the test if one was not taken.
-pub(super) struct Page {
+pub struct Page {
     name: &'static str,
     blocks: VecDeque<String>,
 }
 
 impl Page {
-    pub(super) fn open(name: &'static str) -> Page {
+    pub fn open(name: &'static str) -> Page {
         Page { name, blocks: blocks(&read(&format!("docs/{name}")), "sh") }
     }
 
     /// Takes the next block, which must contain `expected`.
     #[track_caller]
-    pub(super) fn next(&mut self, expected: &str) -> String {
+    pub fn next(&mut self, expected: &str) -> String {
         let block = self.blocks.pop_front().unwrap_or_default();
         assert!(block.contains(expected), "the next block of {} should contain {expected:?}:\n{block}", self.name);
         block
@@ -69,34 +68,34 @@ impl Drop for Page {
 }
 
 /// A running block. Dropping it kills its process group.
-pub(super) struct Process {
+pub struct Process {
     child: Child,
     stdout: PathBuf,
     stderr: PathBuf,
 }
 
 impl Process {
-    pub(super) fn stdout(&self) -> String {
+    pub fn stdout(&self) -> String {
         fs::read_to_string(&self.stdout).unwrap()
     }
 
-    pub(super) fn stderr(&self) -> String {
+    pub fn stderr(&self) -> String {
         fs::read_to_string(&self.stderr).unwrap()
     }
 
     /// Waits for the exit, and returns whether the status was 0.
-    pub(super) fn succeeds(&mut self) -> bool {
-        assert!(eventually(|| self.child.try_wait().unwrap().is_some()), "no exit: {}", self.stderr());
+    pub fn succeeds(&mut self) -> bool {
+        assert!(blocking(PATIENCE, || self.child.try_wait().unwrap().is_some()), "no exit: {}", self.stderr());
         self.child.wait().unwrap().success()
     }
 
-    pub(super) fn has_failed(&mut self) -> bool {
+    pub fn has_failed(&mut self) -> bool {
         self.child.try_wait().unwrap().is_some_and(|status| !status.success())
     }
 
     #[track_caller]
-    pub(super) fn wait_for_log(&self, message: &str) {
-        assert!(eventually(|| self.stderr().contains(message)), "{message:?} is not in: {}", self.stderr());
+    pub fn wait_for_log(&self, message: &str) {
+        assert!(blocking(PATIENCE, || self.stderr().contains(message)), "{message:?} is not in: {}", self.stderr());
     }
 }
 
@@ -109,42 +108,29 @@ impl Drop for Process {
     }
 }
 
-/// Polls until `condition` holds, and returns whether it did in time.
-pub(super) fn eventually(mut condition: impl FnMut() -> bool) -> bool {
-    let (begun, mut pause) = (Instant::now(), Duration::from_millis(5));
-    while !condition() {
-        if begun.elapsed() > PATIENCE {
-            return false;
-        }
-        std::thread::sleep(pause);
-        pause = (pause * 2).min(Duration::from_millis(200));
-    }
-    true
-}
-
 /// The machines `n1`, `n2`, … of one test. They share a working directory.
-pub(super) struct Machines {
+pub struct Machines {
     directory: TempDir,
     subnet: String,
     /// Commands that run before every block, such as `export` lines.
-    pub(super) profile: String,
+    pub profile: String,
 }
 
 impl Machines {
-    pub(super) fn new() -> Machines {
+    pub fn new() -> Machines {
         let directory = tempfile::tempdir().unwrap();
         fs::create_dir(directory.path().join("bin")).unwrap();
-        std::os::unix::fs::symlink(crate::PROGRAM, directory.path().join("bin/fairlead")).unwrap();
+        std::os::unix::fs::symlink(crate::binary(), directory.path().join("bin/fairlead")).unwrap();
         let subnet = format!("127.{}.{}.", rand::random_range(1..=254), rand::random_range(0..=255));
         Machines { directory, subnet, profile: String::new() }
     }
 
-    pub(super) fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
 
     /// Starts a block on a machine, with its `$NAME` and `$IP`.
-    pub(super) fn start(&self, machine: u8, block: &str) -> Process {
+    pub fn start(&self, machine: u8, block: &str) -> Process {
         let script = format!("NAME=n{machine} IP=10.0.0.{machine}\n{}\n{block}", self.profile)
             .replace("10.0.0.", &self.subnet)
             .replace("/etc/", &format!("./n{machine}/etc/"))
@@ -164,7 +150,7 @@ impl Machines {
 
     /// Runs a block, which must succeed, and returns its output.
     #[track_caller]
-    pub(super) fn run(&self, machine: u8, block: &str) -> String {
+    pub fn run(&self, machine: u8, block: &str) -> String {
         let mut process = self.start(machine, block);
         assert!(process.succeeds(), "{block}\n{}{}", process.stdout(), process.stderr());
         process.stdout()
@@ -172,9 +158,9 @@ impl Machines {
 
     /// Polls on the first machine with a block that is expected to fail until a server is ready for it, and returns its output.
     #[track_caller]
-    pub(super) fn wait_until(&self, block: &str) -> String {
+    pub fn wait_until(&self, block: &str) -> String {
         let mut last = None;
-        let succeeded = eventually(|| last.insert(self.start(1, block)).succeeds());
+        let succeeded = blocking(PATIENCE, || last.insert(self.start(1, block)).succeeds());
         let last = last.unwrap();
         assert!(succeeded, "{block}\n{}{}", last.stdout(), last.stderr());
         last.stdout()

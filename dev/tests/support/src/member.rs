@@ -8,19 +8,19 @@ use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStderr};
 
 /// A client port and a peer port, reserved for this test.
-pub(crate) fn free_ports() -> (u16, u16) {
+pub fn free_ports() -> (u16, u16) {
     crate::node::ports().into()
 }
 
 /// A member of its own in a folder, ended when dropped.
-pub(crate) struct Member {
-    pub(crate) process: Child,
+pub struct Member {
+    pub process: Child,
     lines: Lines<BufReader<ChildStderr>>,
 }
 
 impl Member {
-    pub(crate) fn start(folder: &Path, args: &[String], environment: &[(String, String)]) -> Member {
-        let mut command = tokio::process::Command::new(crate::PROGRAM);
+    pub fn start(folder: &Path, args: &[String], environment: &[(String, String)]) -> Member {
+        let mut command = tokio::process::Command::new(crate::binary());
         command.arg("store").args(args).envs(environment.iter().cloned()).current_dir(folder);
         command.stderr(Stdio::piped()).kill_on_drop(true);
         let mut process = command.spawn().unwrap();
@@ -29,7 +29,7 @@ impl Member {
     }
 
     /// Reads its log up to a line that has `text`, and returns that line. Each line must be a JSON object.
-    pub(crate) async fn logged(&mut self, text: &str) -> String {
+    pub async fn logged(&mut self, text: &str) -> String {
         let read = async {
             while let Some(line) = self.lines.next_line().await.unwrap() {
                 assert!(serde_json::from_str::<serde_json::Value>(&line).is_ok_and(|line| line.is_object()), "{line}");
@@ -43,7 +43,7 @@ impl Member {
     }
 }
 
-pub(crate) fn addresses(scheme: &str, ports: (u16, u16)) -> Vec<(String, String)> {
+pub fn addresses(scheme: &str, ports: (u16, u16)) -> Vec<(String, String)> {
     let (client, peer) = (format!("{scheme}://127.0.0.1:{}", ports.0), format!("{scheme}://127.0.0.1:{}", ports.1));
     [
         ("listen-client-urls", &client),
@@ -55,6 +55,6 @@ pub(crate) fn addresses(scheme: &str, ports: (u16, u16)) -> Vec<(String, String)
     .to_vec()
 }
 
-pub(crate) fn as_flags(settings: &[(String, String)]) -> Vec<String> {
+pub fn as_flags(settings: &[(String, String)]) -> Vec<String> {
     settings.iter().map(|(name, value)| format!("--{name}={value}")).collect()
 }

@@ -2,30 +2,30 @@
 
 use std::path::PathBuf;
 
-pub(crate) use fairlead_chaos_tests::cluster::process::PATIENT;
+pub use fairlead_chaos_tests::cluster::process::PATIENT;
 use fairlead_chaos_tests::cluster::process::{Config, Target};
 
 /// Our store: `FAIRLEAD_BIN`, which `make proof` sets, or the binary that cargo has built for this test.
-pub(crate) fn program() -> PathBuf {
-    std::env::var_os("FAIRLEAD_BIN").unwrap_or_else(|| crate::PROGRAM.into()).into()
+pub fn program() -> PathBuf {
+    std::env::var_os("FAIRLEAD_BIN").map_or_else(crate::binary, PathBuf::from)
 }
 
-pub(crate) fn ours() -> Target {
+pub fn ours() -> Target {
     Target::Fairlead(program())
 }
 
 /// Three members that keep their leader on a busy machine, with the default heartbeat interval.
-pub(crate) fn steady() -> anyhow::Result<Config> {
+pub fn steady() -> anyhow::Result<Config> {
     let [_, election_timeout] = PATIENT;
     Ok(Config { args: vec![election_timeout.to_owned()], ..Config::new(ours()) })
 }
 
 /// The variable that puts a process on one thread, as on two cores. Only there does a blocking call stop heartbeats and renewals.
-pub(crate) fn one_thread() -> (String, String) {
+pub fn one_thread() -> (String, String) {
     ("FAIRLEAD_RUNTIME_WORKERS".to_owned(), "1".to_owned())
 }
 
 /// Whether this is `make proof`, which runs one test at a time on a release build and so can assert real-time bounds.
-pub(crate) fn is_proof() -> bool {
+pub fn is_proof() -> bool {
     std::env::var_os("FAIRLEAD_PROOF").is_some()
 }

@@ -8,23 +8,23 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use super::cases::{Damage, Tree};
-use crate::node::eventually;
+use crate::wait::eventually;
 
-pub(super) struct Subject {
-    pub(super) directory: TempDir,
+pub struct Subject {
+    pub directory: TempDir,
     /// The command line without `--data-dir`.
-    pub(super) args: Vec<String>,
+    pub args: Vec<String>,
     /// The log message after which it serves.
-    pub(super) ready: &'static str,
+    pub ready: &'static str,
 }
 
 impl Subject {
-    pub(super) fn data(&self) -> PathBuf {
+    pub fn data(&self) -> PathBuf {
         self.directory.path().join("data")
     }
 
     /// Returns the process once it serves, or its error once it has exited with status 1.
-    pub(super) async fn start(&self) -> Result<Child, String> {
+    pub async fn start(&self) -> Result<Child, String> {
         let path = self.directory.path().join("stderr");
         let log = || String::from_utf8_lossy(&fs::read(&path).unwrap()).into_owned();
         let mut command = Command::new(crate::settings::ours().program());
@@ -37,7 +37,7 @@ impl Subject {
         Err(log().lines().skip_while(|line| !line.starts_with("error: ")).collect())
     }
 
-    pub(super) async fn stop(&self, mut process: Child, signal: Signal) {
+    pub async fn stop(&self, mut process: Child, signal: Signal) {
         kill_process(Pid::from_raw(process.id().unwrap().cast_signed()).unwrap(), signal).unwrap();
         process.wait().await.unwrap();
         // The store of a killed server exits a moment later.
@@ -48,13 +48,7 @@ impl Subject {
     }
 
     /// Runs one case on a copy of `intact`, and returns the refusal, if any. `verify` asserts that all data is served.
-    pub(super) async fn run(
-        &self,
-        intact: &Tree,
-        path: &Path,
-        damage: Damage,
-        verify: &impl AsyncFn(),
-    ) -> Option<String> {
+    pub async fn run(&self, intact: &Tree, path: &Path, damage: Damage, verify: &impl AsyncFn()) -> Option<String> {
         eprintln!("{}: {damage:?}", path.display());
         fs::remove_dir_all(self.data()).unwrap();
         fs::create_dir(self.data()).unwrap();
@@ -93,7 +87,7 @@ impl Subject {
         first
     }
 
-    pub(super) async fn run_all(&self, intact: &Tree, cases: &[(PathBuf, Damage)], verify: &impl AsyncFn()) {
+    pub async fn run_all(&self, intact: &Tree, cases: &[(PathBuf, Damage)], verify: &impl AsyncFn()) {
         let mut refused = 0;
         for (path, damage) in cases {
             refused += usize::from(self.run(intact, path, *damage, verify).await.is_some());

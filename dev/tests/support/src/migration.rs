@@ -12,25 +12,21 @@ use rustix::process::{Pid, Signal};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use crate::node::{PATIENCE, eventually};
+use crate::wait::{PATIENCE, eventually};
 
-pub(super) fn fairlead() -> Target {
+pub fn fairlead() -> Target {
     crate::settings::ours()
 }
 
-pub(super) fn real_etcd() -> Option<Target> {
-    Target::etcd().inspect_err(|error| fairlead_dev::skip!("{error}")).ok()
-}
-
 /// Returns the standard output of a success, or the standard error of a failure.
-pub(super) async fn output(command: &mut Command) -> Result<String, String> {
+pub async fn output(command: &mut Command) -> Result<String, String> {
     let output = tokio::time::timeout(PATIENCE, command.kill_on_drop(true).output()).await.unwrap().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
 }
 
 /// Runs the etcdutl of `target` in `directory`. etcd 3.4 has those commands in etcdctl.
-pub(super) async fn etcdutl(target: &Target, directory: &Path, args: &str) -> Result<String, String> {
+pub async fn etcdutl(target: &Target, directory: &Path, args: &str) -> Result<String, String> {
     let beside = target.program().with_file_name("etcdutl");
     let mut command = match target {
         Target::Fairlead(program) => {
@@ -44,9 +40,9 @@ pub(super) async fn etcdutl(target: &Target, directory: &Path, args: &str) -> Re
 }
 
 /// One member. Its data directory is `data` in its working directory.
-pub(super) struct Server {
-    pub(super) name: String,
-    pub(super) flags: String,
+pub struct Server {
+    pub name: String,
+    pub flags: String,
     timing: [&'static str; 2],
     ports: [Port; 2],
     directory: TempDir,
@@ -55,7 +51,7 @@ pub(super) struct Server {
 
 impl Server {
     /// A cluster of `count` members that are not started yet.
-    pub(super) fn cluster(count: usize) -> Vec<Server> {
+    pub fn cluster(count: usize) -> Vec<Server> {
         // A member that is alone waits for an election at each start. With peers, a slow fsync must not cause one.
         let timing = match count {
             1 => ["--heartbeat-interval=50", "--election-timeout=500"],
@@ -79,32 +75,32 @@ impl Server {
         servers
     }
 
-    pub(super) fn alone() -> Server {
+    pub fn alone() -> Server {
         Server::cluster(1).remove(0)
     }
 
-    pub(super) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("http://{}", self.ports[0].address())
     }
 
-    pub(super) fn peer_url(&self) -> String {
+    pub fn peer_url(&self) -> String {
         format!("http://{}", self.ports[1].address())
     }
 
-    pub(super) fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
 
-    pub(super) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         String::from_utf8_lossy(&fs::read(self.path("log")).unwrap()).into_owned()
     }
 
-    pub(super) fn command(&self, target: &Target) -> Command {
+    pub fn command(&self, target: &Target) -> Command {
         self.command_as(target.program(), matches!(target, Target::Fairlead(_)).then_some("store"))
     }
 
     /// `program` with this member's flags.
-    pub(super) fn command_as(&self, program: &Path, subcommand: Option<&str>) -> Command {
+    pub fn command_as(&self, program: &Path, subcommand: Option<&str>) -> Command {
         let (mut command, url, peer) = (Command::new(program), self.url(), self.peer_url());
         command.args(subcommand).args(self.flags.split_whitespace());
         command.args(["--listen-client-urls", &url, "--advertise-client-urls", &url, "--listen-peer-urls", &peer]);
@@ -113,7 +109,7 @@ impl Server {
         command
     }
 
-    pub(super) fn spawn(&mut self, target: &Target) {
+    pub fn spawn(&mut self, target: &Target) {
         let log = File::create(self.path("log")).unwrap();
         self.process = Some(self.command(target).stdout(Stdio::null()).stderr(log).spawn().unwrap());
     }
@@ -131,63 +127,63 @@ impl Server {
         if has_exited { Err(self.log()) } else { Ok(()) }
     }
 
-    pub(super) async fn ready(&mut self) {
+    pub async fn ready(&mut self) {
         self.ready_or_exited().await.unwrap_or_else(|log| panic!("exited: {log}"));
     }
 
-    pub(super) async fn try_start(&mut self, target: &Target) -> Result<(), String> {
+    pub async fn try_start(&mut self, target: &Target) -> Result<(), String> {
         self.spawn(target);
         self.ready_or_exited().await
     }
 
-    pub(super) async fn start(&mut self, target: &Target) {
+    pub async fn start(&mut self, target: &Target) {
         self.spawn(target);
         self.ready().await;
     }
 
     /// Expects a start to fail, and returns its message.
-    pub(super) async fn fails(&self, target: &Target) -> String {
+    pub async fn fails(&self, target: &Target) -> String {
         output(&mut self.command(target)).await.unwrap_err()
     }
 
-    pub(super) fn signal(&self, signal: Signal) {
+    pub fn signal(&self, signal: Signal) {
         let pid = self.process.as_ref().unwrap().id().unwrap();
         fairlead_chaos_tests::cluster::process::signal_child(Pid::from_raw(pid.cast_signed()).unwrap(), signal)
             .unwrap();
     }
 
-    pub(super) async fn exited(&mut self) {
+    pub async fn exited(&mut self) {
         tokio::time::timeout(PATIENCE, self.process.take().unwrap().wait()).await.unwrap().unwrap();
     }
 
-    pub(super) async fn stop(&mut self, signal: Signal) {
+    pub async fn stop(&mut self, signal: Signal) {
         self.signal(signal);
         self.exited().await;
     }
 
-    pub(super) fn client(&self) -> etcd::Client {
+    pub fn client(&self) -> etcd::Client {
         let options = etcd::Options { request_timeout: PATIENCE, read_attempt_timeout: PATIENCE, ..Default::default() };
         etcd::Client::connect([self.url()], options).unwrap()
     }
 
     /// A client of a user that [`enable_auth`] adds.
-    pub(super) fn login(&self, user: &str) -> etcd::Client {
+    pub fn login(&self, user: &str) -> etcd::Client {
         self.client().with_credentials(Credentials::new(user, format!("{user}-password")))
     }
 
-    pub(super) async fn etcdutl(&self, target: &Target, args: &str) -> Result<String, String> {
+    pub async fn etcdutl(&self, target: &Target, args: &str) -> Result<String, String> {
         etcdutl(target, self.directory.path(), args).await
     }
 
     /// Saves `saved.db` with etcdctl.
-    pub(super) async fn save(&self, flags: &str) {
+    pub async fn save(&self, flags: &str) {
         let mut command = Command::new("etcdctl");
         command.args(["--endpoints", &self.url(), "snapshot", "save", "saved.db"]).args(flags.split_whitespace());
         output(command.current_dir(self.directory.path())).await.unwrap();
     }
 
     /// A new member of `target` that runs on a restore of `file`.
-    pub(super) async fn restored(target: &Target, file: &Path, flags: &str) -> Server {
+    pub async fn restored(target: &Target, file: &Path, flags: &str) -> Server {
         let mut server = Server::alone();
         server.etcdutl(target, &format!("snapshot restore {} {} {flags}", file.display(), server.flags)).await.unwrap();
         server.start(target).await;
@@ -208,7 +204,7 @@ impl Drop for Server {
 
 /// Writes keys under `prefix`: several versions, a large value, a lease, and revisions with several changes. With `compact`,
 /// compacts at a deletion in the middle of that.
-pub(super) async fn populate(client: &etcd::Client, prefix: &str, compact: bool) {
+pub async fn populate(client: &etcd::Client, prefix: &str, compact: bool) {
     let put = |key: String, bytes: usize| kv::put(format!("{prefix}/{key}"), vec![b'v'; bytes]);
     let (kept, revoked) = (client.lease_grant(3600, 0).await.unwrap().id, client.lease_grant(900, 0).await.unwrap().id);
     for round in 0..3 {
@@ -233,7 +229,7 @@ pub(super) async fn populate(client: &etcd::Client, prefix: &str, compact: bool)
 }
 
 /// Adds `root`, and `app`, which may use `/app/`.
-pub(super) async fn enable_auth(client: &etcd::Client) {
+pub async fn enable_auth(client: &etcd::Client) {
     for name in ["root", "app"] {
         client.user_add(name, Some(&format!("{name}-password"))).await.unwrap();
         client.role_add(name).await.unwrap();
@@ -244,7 +240,7 @@ pub(super) async fn enable_auth(client: &etcd::Client) {
 }
 
 /// Asserts that what [`enable_auth`] set up is in force. The attempts change nothing.
-pub(super) async fn assert_auth(server: &Server) {
+pub async fn assert_auth(server: &Server) {
     assert!(server.client().put(kv::put("/app/k", "")).await.unwrap_err().message().contains("user name is empty"));
     let app = server.login("app");
     app.range(kv::prefix("/app/")).await.unwrap();

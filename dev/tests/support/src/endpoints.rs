@@ -10,27 +10,21 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 
-use crate::PROGRAM;
+use crate::binary;
 
 /// Part of every key, value and password that must not be recorded.
-pub(crate) const SECRET: &str = "s3cr3t";
+pub const SECRET: &str = "s3cr3t";
 const PATIENCE: Duration = Duration::from_secs(180);
 /// Lasts until [`Run::finish`], so that a test's steps fall into the run on a machine of any speed.
-pub(crate) const HOLD: &str = "faults: [{name: hold, start: 'until [ -e release ]; do sleep 0.2; done', \
+pub const HOLD: &str = "faults: [{name: hold, start: 'until [ -e release ]; do sleep 0.2; done', \
     after: 100ms, for: 100ms, timeout: 10m, may-go-unnoticed: true}]";
 
-pub(crate) fn config(members: usize) -> Config {
+pub fn config(members: usize) -> Config {
     let args = vec!["--unsafe-no-fsync".to_owned()];
-    Config {
-        members,
-        args,
-        direct_peers: true,
-        ready_within: PATIENCE,
-        ..Config::new(Target::Fairlead(PROGRAM.into()))
-    }
+    Config { members, args, direct_peers: true, ready_within: PATIENCE, ..Config::new(Target::Fairlead(binary())) }
 }
 
-pub(crate) async fn start(config: Config) -> (Cluster, String, Client) {
+pub async fn start(config: Config) -> (Cluster, String, Client) {
     let cluster = Cluster::start(config).await.unwrap();
     let options = Options { request_timeout: PATIENCE, read_attempt_timeout: PATIENCE, ..Options::default() };
     let (endpoints, client) =
@@ -39,13 +33,13 @@ pub(crate) async fn start(config: Config) -> (Cluster, String, Client) {
 }
 
 /// The number of keys and of leases in the store.
-pub(crate) async fn contents(client: &Client) -> (i64, usize) {
+pub async fn contents(client: &Client) -> (i64, usize) {
     let all = pb::RangeRequest { range_end: "\0".into(), ..kv::key("\0") };
     (client.range(all).await.unwrap().count, client.leases().await.unwrap().leases.len())
 }
 
 /// Writes one key and compacts up to it, until it is dropped. Requests fail while a test's fault is active.
-pub(crate) async fn write_and_compact(client: Client) {
+pub async fn write_and_compact(client: Client) {
     for round in 0u64.. {
         if let (Ok(put), 0) = (client.put(kv::put(format!("/registry/pods/{SECRET}"), SECRET)).await, round % 20) {
             client
@@ -58,7 +52,7 @@ pub(crate) async fn write_and_compact(client: Client) {
 }
 
 /// A load balancer that passes the first connection to one member, and all later ones to another.
-pub(crate) async fn balance(port: Port, first: String, later: String) {
+pub async fn balance(port: Port, first: String, later: String) {
     let (listener, mut tasks) =
         (tokio::net::TcpListener::bind(port.address()).await.unwrap(), tokio::task::JoinSet::new());
     for url in std::iter::once(first).chain(std::iter::repeat(later)) {
@@ -71,20 +65,20 @@ pub(crate) async fn balance(port: Port, first: String, later: String) {
 }
 
 /// `fairlead chaos run` in a directory of its own.
-pub(crate) struct Run {
-    pub(crate) process: Child,
-    pub(crate) directory: TempDir,
+pub struct Run {
+    pub process: Child,
+    pub directory: TempDir,
 }
 
 impl Run {
-    pub(crate) fn start(endpoints: &str, faults: Option<&str>, flags: &[&str]) -> Run {
+    pub fn start(endpoints: &str, faults: Option<&str>, flags: &[&str]) -> Run {
         Run::of(&["--endpoints", endpoints], faults, flags)
     }
 
-    pub(crate) fn of(subject: &[&str], faults: Option<&str>, flags: &[&str]) -> Run {
+    pub fn of(subject: &[&str], faults: Option<&str>, flags: &[&str]) -> Run {
         let directory = tempfile::tempdir().unwrap();
         let output = File::create(directory.path().join("output")).unwrap();
-        let mut command = Command::new(PROGRAM);
+        let mut command = Command::new(binary());
         command.args(["chaos", "run", "--out=out"]).args(subject).args(flags);
         if let Some(faults) = faults {
             fs::write(directory.path().join("faults.yaml"), faults).unwrap();
@@ -94,25 +88,25 @@ impl Run {
         Run { process: command.stdout(output.try_clone().unwrap()).stderr(output).spawn().unwrap(), directory }
     }
 
-    pub(crate) fn held(endpoints: &str, flags: &[&str]) -> Run {
+    pub fn held(endpoints: &str, flags: &[&str]) -> Run {
         Run::start(endpoints, Some(HOLD), flags)
     }
 
-    pub(crate) fn read(&self, file: &str) -> String {
+    pub fn read(&self, file: &str) -> String {
         fs::read_to_string(self.directory.path().join(file)).unwrap_or_default()
     }
 
     /// The history or a report.
-    pub(crate) fn path(&self, extension: &str) -> Option<PathBuf> {
+    pub fn path(&self, extension: &str) -> Option<PathBuf> {
         let mut paths = fs::read_dir(self.directory.path().join("out")).ok()?.map(|entry| entry.unwrap().path());
         paths.find(|path| path.extension().unwrap() == extension)
     }
 
-    pub(crate) fn saved(&self, extension: &str) -> String {
+    pub fn saved(&self, extension: &str) -> String {
         self.path(extension).map(|path| fs::read_to_string(path).unwrap()).unwrap_or_default()
     }
 
-    pub(crate) async fn until(&mut self, is_reached: impl Fn(&Run) -> bool) {
+    pub async fn until(&mut self, is_reached: impl Fn(&Run) -> bool) {
         let begun = Instant::now();
         while !is_reached(self) {
             assert!(
@@ -125,14 +119,14 @@ impl Run {
     }
 
     /// Waits until the history has this many more acknowledged puts.
-    pub(crate) async fn puts(&mut self, count: usize) {
+    pub async fn puts(&mut self, count: usize) {
         let puts = |run: &Run| run.saved("jsonl").matches(r#""answer":{"put""#).count();
         let goal = puts(self) + count;
         self.until(|run| puts(run) >= goal).await;
     }
 
     /// Requires the exit status and the texts, and that no secret was printed or saved.
-    pub(crate) async fn finish(&mut self, status: i32, texts: &[&str]) {
+    pub async fn finish(&mut self, status: i32, texts: &[&str]) {
         fs::write(self.directory.path().join("release"), "").unwrap();
         let exited = timeout(PATIENCE, self.process.wait()).await;
         let output = self.read("output");
@@ -144,13 +138,13 @@ impl Run {
     }
 
     /// The exit status of another chaos command on the saved history.
-    pub(crate) async fn again(&self, command: &str) -> i32 {
-        let output = Command::new(PROGRAM).args(["chaos", command]).arg(self.path("jsonl").unwrap()).output().await;
+    pub async fn again(&self, command: &str) -> i32 {
+        let output = Command::new(binary()).args(["chaos", command]).arg(self.path("jsonl").unwrap()).output().await;
         output.unwrap().status.code().unwrap()
     }
 
     /// The report's word for a checker.
-    pub(crate) fn word(&self, checker: &str) -> String {
+    pub fn word(&self, checker: &str) -> String {
         let summary: serde_json::Value = serde_json::from_str(&self.saved("json")).unwrap();
         let found = summary["guarantees"].as_array().unwrap().iter().find(|it| it["checker"] == checker);
         found.unwrap()["word"].as_str().unwrap().to_owned()

@@ -9,10 +9,10 @@ use rand::{RngExt as _, SeedableRng as _};
 
 /// The content of each file below a directory, and `None` for each subdirectory.
 #[derive(PartialEq)]
-pub(super) struct Tree(pub(super) BTreeMap<PathBuf, Option<Vec<u8>>>);
+pub struct Tree(pub BTreeMap<PathBuf, Option<Vec<u8>>>);
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Damage {
+pub enum Damage {
     Missing,
     /// To this length.
     Cut(usize),
@@ -20,7 +20,7 @@ pub(super) enum Damage {
     Changed(usize, u8),
 }
 
-pub(super) fn is_exhaustive() -> bool {
+pub fn is_exhaustive() -> bool {
     std::env::var_os("FAIRLEAD_PROOF").is_some()
 }
 
@@ -29,7 +29,7 @@ fn setting(name: &str, default: usize) -> usize {
 }
 
 impl Damage {
-    pub(super) fn apply(self, path: &Path) {
+    pub fn apply(self, path: &Path) {
         match self {
             Damage::Missing if path.is_dir() => fs::remove_dir_all(path),
             Damage::Missing => fs::remove_file(path),
@@ -45,7 +45,7 @@ impl Damage {
 }
 
 impl Tree {
-    pub(super) fn read(root: &Path) -> Tree {
+    pub fn read(root: &Path) -> Tree {
         let (mut found, mut pending) = (BTreeMap::new(), vec![root.to_owned()]);
         while let Some(directory) = pending.pop() {
             for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
@@ -61,21 +61,21 @@ impl Tree {
     }
 
     /// Writes the file `top`, or everything below the directory `top`.
-    pub(super) fn put_back(&self, top: &Path) {
+    pub fn put_back(&self, top: &Path) {
         for (path, content) in self.0.iter().filter(|(path, _)| path.starts_with(top)) {
             content.as_ref().map_or_else(|| fs::create_dir_all(path), |content| fs::write(path, content)).unwrap();
         }
     }
 
     /// The first file whose path contains `part` and whose content contains `text`, and the offset of the text.
-    pub(super) fn find(&self, part: &str, text: &str) -> (PathBuf, usize) {
+    pub fn find(&self, part: &str, text: &str) -> (PathBuf, usize) {
         let mut files = self.0.iter().filter(|(path, _)| path.to_str().unwrap().contains(part));
         let offset = |content: &[u8]| content.windows(text.len()).position(|bytes| bytes == text.as_bytes());
         files.find_map(|(path, content)| Some((path.clone(), offset(content.as_ref()?)?))).expect(text)
     }
 
     /// `turn` shifts which kind of damage each file gets in the sample.
-    pub(super) fn cases(&self, turn: usize) -> Vec<(PathBuf, Damage)> {
+    pub fn cases(&self, turn: usize) -> Vec<(PathBuf, Damage)> {
         let seed = setting("DAMAGE_SEED", 1) + turn;
         let (mut rng, mut cases) = (StdRng::seed_from_u64(seed as u64), Vec::new());
         for (turn, (path, content)) in (seed..).zip(&self.0) {
@@ -106,7 +106,7 @@ impl Tree {
 }
 
 /// In the first block of a RocksDB manifest. A record has a checksum u32, a length u16, a type u8 and its payload.
-pub(super) fn record_starts(manifest: &[u8]) -> impl Iterator<Item = usize> {
+pub fn record_starts(manifest: &[u8]) -> impl Iterator<Item = usize> {
     std::iter::successors(Some(0), |at| {
         let next = at + 7 + usize::from(u16::from_le_bytes([manifest[at + 4], manifest[at + 5]]));
         (next + 7 <= manifest.len().min(32 << 10)).then_some(next)
