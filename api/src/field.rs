@@ -132,11 +132,7 @@ pub struct Error {
 pub fn shown(value: &Value) -> String {
     match value {
         Value::String(text) => quote(text),
-        value => {
-            let mut out = Vec::new();
-            json::encode_value(&mut out, value);
-            String::from_utf8_lossy(&out).into_owned()
-        }
+        value => json::to_string(value),
     }
 }
 
@@ -196,12 +192,6 @@ impl Error {
     pub fn too_many(field: &Path, count: usize, count_max: usize) -> Error {
         let detail = format!("must have at most {}", counted(count_max, "item", "items"));
         Error { bad_value: Some(count.to_string()), ..Error::new(Kind::TooMany, field, None, detail) }
-    }
-
-    /// It has fewer letters than it must.
-    pub fn too_short(field: &Path, letters_min: usize) -> Error {
-        let detail = format!("must be at least {}", counted(letters_min, "character", "characters"));
-        Error::new(Kind::TooShort, field, None, detail)
     }
 
     /// It could not be looked at.

@@ -28,6 +28,7 @@
 
 pub mod base64;
 pub mod body;
+pub mod cron;
 pub mod field;
 pub mod gvk;
 pub mod json;

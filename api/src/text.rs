@@ -1,4 +1,4 @@
-//! Text as Go prints it in messages: quoting as `%q` does, free JSON as `%v` does.
+//! Text as Go prints it in messages: quoting as `%q` does, free JSON as `%v` does. Also the escapes of URLs.
 
 use crate::json;
 use crate::object::Value;
@@ -15,11 +15,7 @@ pub fn go(value: &Value) -> String {
         Value::Map(map) => {
             format!("map[{}]", spaced(map.iter().map(|(name, value)| format!("{name}:{}", go(value))).collect()))
         }
-        value => {
-            let mut out = Vec::new();
-            json::encode_value(&mut out, value);
-            String::from_utf8_lossy(&out).into_owned()
-        }
+        value => json::to_string(value),
     }
 }
 
@@ -51,6 +47,31 @@ pub fn go_type(value: &Value) -> &'static str {
         Value::List(_) => "[]interface {}",
         Value::Map(_) | Value::Raw(_) => "map[string]interface {}",
     }
+}
+
+/// Percent-encodes all but letters, digits, `-._~` and the bytes of `kept`.
+pub fn percent_encode(bytes: impl AsRef<[u8]>, kept: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.as_ref().len());
+    for byte in bytes.as_ref() {
+        match byte.is_ascii_alphanumeric() || b"-._~".contains(byte) || kept.contains(byte) {
+            true => text.push(char::from(*byte)),
+            false => text.push_str(&format!("%{byte:02X}")),
+        }
+    }
+    text
+}
+
+/// Go's `url.PathUnescape`: `None` if a `%` is not followed by two hexadecimal digits.
+pub fn percent_decode(text: &str) -> Option<Vec<u8>> {
+    let mut parts = text.split('%');
+    let mut bytes = parts.next()?.as_bytes().to_vec();
+    for part in parts {
+        let (digits, rest) = part.split_at_checked(2)?;
+        let are_digits = digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+        bytes.push(u8::from_str_radix(digits, 16).ok().filter(|_| are_digits)?);
+        bytes.extend(rest.as_bytes());
+    }
+    Some(bytes)
 }
 
 #[cfg(test)]

@@ -8,6 +8,17 @@ use std::cmp::{Ordering, Reverse};
 /// The release of Kubernetes whose API this is.
 pub const RELEASE: &str = "1.36";
 
+/// The architecture of this build, by Go's name for it, which the API and images use.
+pub fn architecture() -> &'static str {
+    match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        "x86" => "386",
+        "powerpc64" => "ppc64le",
+        other => other,
+    }
+}
+
 /// How finished an API is, its major version and its minor one; `None` for what is called otherwise.
 pub fn rank(version: &str) -> Option<(u8, u64, u64)> {
     let digits = |text: &str| text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len());

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use axum::body::Body;
-use http::{Request, Response};
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Request, Response};
 
 /// Answers requests. Errors are answers.
 #[async_trait]
@@ -22,4 +23,11 @@ impl<H: Handler + ?Sized> Handler for Arc<H> {
     async fn serve(&self, request: Request<Body>) -> Response<Body> {
         (**self).serve(request).await
     }
+}
+
+/// A response with the code 200.
+pub(crate) fn typed_response(media_type: &'static str, body: impl Into<Body>) -> Response<Body> {
+    let mut response = Response::new(body.into());
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
+    response
 }

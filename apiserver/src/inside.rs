@@ -12,12 +12,12 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Response};
+use http::Response;
 use serde_json::json;
 
 use crate::cacher::Digest;
 use crate::flow_control::Admission;
+use crate::handler::typed_response;
 use crate::registry::Stores;
 use crate::request::parameter;
 
@@ -35,7 +35,7 @@ impl Inside {
     pub(crate) async fn serve(&self, path: &str, query: &str) -> Option<Response<Body>> {
         let path = path.strip_prefix("/debug/")?;
         if path == "caches" {
-            return Some(answer("application/json", self.caches().await));
+            return Some(typed_response("application/json", self.caches().await));
         }
         let (Some(("api_priority_and_fairness", name)), Admission::Fair(control)) =
             (path.split_once('/'), &self.admission)
@@ -43,7 +43,7 @@ impl Inside {
             return None;
         };
         let has_details = parameter(query, "includeRequestDetails").is_some_and(|value| !value.is_empty());
-        Some(answer("text/plain; charset=utf-8", control.dump(name, has_details)?))
+        Some(typed_response("text/plain; charset=utf-8", control.dump(name, has_details)?))
     }
 
     /// What is still being read for the first time is left out.
@@ -60,12 +60,6 @@ impl Inside {
         }
         format!("{}\n", json!({ "caches": caches }))
     }
-}
-
-fn answer(media_type: &'static str, text: String) -> Response<Body> {
-    let mut response = Response::new(Body::from(text));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
-    response
 }
 
 #[cfg(test)]

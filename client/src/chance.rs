@@ -2,9 +2,10 @@
 //!
 //! Promises: equal seeds give equal sequences. Does not: serve secrets; the generator is fast, not strong.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_sync::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
@@ -21,7 +22,7 @@ impl Chance {
 
     /// A number from 0 up to, not including, 1.
     pub fn fraction(&self) -> f64 {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).random()
+        self.0.lock().random()
     }
 
     /// A duration between the two.

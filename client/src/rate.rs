@@ -4,9 +4,9 @@
 //! queue: a place in line is an instant. Does not: give a token back when the one who waited goes away.
 //! Source: Go `golang.org/x/time/rate`.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use fairlead_sync::Mutex;
 use tokio::time::Instant;
 
 /// A token bucket, full at the start.
@@ -35,7 +35,7 @@ impl Bucket {
     /// Takes a token and says how long to wait for it.
     pub fn reserve(&self) -> Duration {
         let now = Instant::now();
-        let mut full_at = self.full_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut full_at = self.full_at.lock();
         let next = full_at.filter(|at| *at > now).unwrap_or(now) + self.interval;
         *full_at = Some(next);
         (next - now).saturating_sub(self.depth)
@@ -44,7 +44,7 @@ impl Bucket {
     /// Takes a token if there is one at once.
     pub fn try_take(&self) -> bool {
         let now = Instant::now();
-        let mut full_at = self.full_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut full_at = self.full_at.lock();
         let next = full_at.filter(|at| *at > now).unwrap_or(now) + self.interval;
         let there = next - now <= self.depth;
         if there {

@@ -186,7 +186,7 @@ async fn controllers_that_never_found_their_server_stop_when_they_are_told() {
     let link = server().link();
     link.set_reachable(false);
     let mut config = Config::default();
-    config.leader_election.enabled = false;
+    config.common.leader_election.enabled = false;
     let stop = CancellationToken::new();
     let running = fairlead_task::spawn(Manager::over(config, link.client(1), link.client(2)).run(stop.clone()));
     sleep(Duration::from_secs(60)).await;

@@ -32,7 +32,7 @@ fn warn_with_uid(policy: &Object, _: &[(GroupVersionKind, Map)], _: Option<&Map>
 fn start(cluster: &Cluster, controller: &str) -> Running {
     let (ca, key) = (file("CA"), file(&rcgen::KeyPair::generate().unwrap().serialize_pem()));
     let mut config = Config { controllers: vec![controller.to_owned()], ..Config::default() };
-    config.leader_election.enabled = false;
+    config.common.leader_election.enabled = false;
     cluster.start(move |context| {
         let config = Config {
             root_ca: Some(Source::File(ca.path().into())),

@@ -10,10 +10,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use fairlead_api::gvk::GroupVersionKind;
 use fairlead_api::object::{Map, Object};
-use fairlead_client::rest::{BoxError, Client, Config, Login, Options, Permit, TokenSource, Tokens};
+use fairlead_client::rest::{BoxError, Client, Config, Error, Login, Options, Permit, TokenSource, Tokens};
 use tokio_util::task::TaskTracker;
 
-use crate::error::Error;
 use crate::namespace;
 use crate::resources::SERVICE_ACCOUNTS;
 

@@ -1,35 +1,12 @@
 //! Why the controllers cannot run.
 
-use fairlead_client::rest;
-
 /// A failure.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The API said no, or nothing.
+    /// A setting or a file cannot be used, or the port is taken.
     #[error(transparent)]
-    Request(#[from] rest::Error),
-    /// There is no API server to go to.
-    #[error("cannot load the API server's address and credentials")]
-    Config(#[from] rest::ConfigError),
-    /// A file that a setting names cannot be used.
-    #[error("cannot use {setting}")]
-    File {
-        /// The setting.
-        setting: &'static str,
-        /// Why.
-        #[source]
-        source: rest::BoxError,
-    },
-    /// Health and metrics cannot be served.
-    #[error("cannot serve on {address}")]
-    Serve {
-        /// Where.
-        address: std::net::SocketAddr,
-        /// Why.
-        #[source]
-        source: std::io::Error,
-    },
+    Setup(#[from] fairlead_component::Error),
     /// A metric cannot be registered.
     #[error("metrics")]
     Metrics(#[from] prometheus::Error),
@@ -51,15 +28,4 @@ pub enum Error {
     /// A part has panicked: a bug, and no reason to go on without it.
     #[error("{0} has panicked")]
     Panicked(&'static str),
-}
-
-impl From<fairlead_component::Error> for Error {
-    fn from(error: fairlead_component::Error) -> Error {
-        match error {
-            fairlead_component::Error::Request(error) => Error::Request(error),
-            fairlead_component::Error::Config(error) => Error::Config(error),
-            fairlead_component::Error::File { setting, source } => Error::File { setting, source },
-            fairlead_component::Error::Serve { address, source } => Error::Serve { address, source },
-        }
-    }
 }

@@ -22,7 +22,8 @@
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> anyhow::Result<()> {
-//! let config = Config { kubeconfig: Some("admin.conf".into()), ..Config::default() };
+//! let mut config = Config::default();
+//! config.common.kubeconfig = Some("admin.conf".into());
 //! Manager::build(config)?.run(CancellationToken::new()).await?;
 //! # Ok(())
 //! # }

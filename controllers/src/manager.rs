@@ -13,7 +13,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use fairlead_client::controller::Context;
-use fairlead_client::rest::{self, Client, Options, Permit};
+use fairlead_client::rest::{Client, Options, Permit};
 use fairlead_component::{Candidate, Metrics, Server, Takeover};
 use fairlead_task::SpawnBoxed as _;
 use futures::TryFutureExt as _;
@@ -36,7 +36,7 @@ type Running = Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
 type Start = fn(Context, &Manager) -> Running;
 
 /// Upstream's names, and what runs.
-const CONTROLLERS: [(&str, Start); 7] = [
+pub(crate) const CONTROLLERS: [(&str, Start); 7] = [
     ("serviceaccount-token-controller", |context, manager| {
         Box::pin(service_account_token::run(context, Arc::clone(&manager.config)))
     }),
@@ -81,8 +81,8 @@ impl Manager {
     /// When flags contradict each other, a file cannot be used, or the port is taken.
     pub fn build(mut config: Config) -> Result<Manager, Error> {
         config.controller_settings.validate().map_err(Error::Flags)?;
-        config.leader_election.check()?;
-        let api = rest::Config::of_component(config.kubeconfig.as_deref(), config.master.as_deref())?;
+        config.common.leader_election.check()?;
+        let api = config.common.api()?;
         if api.server.starts_with("http://") {
             tracing::warn!(
                 server = api.server,
@@ -100,10 +100,11 @@ impl Manager {
             observer: Some(Arc::<Metrics>::clone(&metrics)),
             ..Options::default()
         };
-        let root = Client::new(api.clone(), options.clone())?;
-        let election_client = Client::new(api.clone(), Options { rate: 0.0, ..options.clone() })?;
+        let connect = |options| Client::new(api.clone(), options).map_err(fairlead_component::Error::from);
+        let root = connect(options.clone())?;
+        let election_client = connect(Options { rate: 0.0, ..options.clone() })?;
         let accounts = config.use_service_account_credentials.then_some((api, options));
-        let server = Server::bind(&config.serving, config.limits.clone(), Arc::clone(&metrics))?;
+        let server = Server::bind(&config.common.serving, config.common.limits.clone(), Arc::clone(&metrics))?;
         let clients = Clients { root, accounts, permit: None, writes: TaskTracker::new() };
         Ok(Manager { config: Arc::new(config), metrics, clients, election_client, server, type_check: None })
     }
@@ -134,7 +135,7 @@ impl Manager {
         }
         let candidate = Candidate {
             component: "kube-controller-manager",
-            settings: &self.config.leader_election,
+            settings: &self.config.common.leader_election,
             client: &self.election_client,
             metrics: &self.metrics,
         };

@@ -66,7 +66,7 @@ impl Bench {
         let Request::Run(config, _) = crate::parse(args).unwrap() else { panic!("{line} does not run") };
         let (cluster, connections, runtime) =
             (self.cluster.clone(), Arc::clone(&self.connections), self.runtime.clone());
-        let (is_single, own_server) = (config.node_names().len() == 1, self.own_server.clone());
+        let (is_single, own_server) = (config.node_names.len() == 1, self.own_server.clone());
         let environment = Environment {
             clock: cluster.clock(),
             cgroups: self.path("cgroup").exists().then(|| Cgroups::at(self.path("cgroup"))),

@@ -25,9 +25,7 @@ struct Change {
 }
 
 fn lines(value: &Value) -> Vec<String> {
-    let mut encoded = Vec::new();
-    json::encode_value(&mut encoded, value);
-    let indented = json::indent(&encoded);
+    let indented = json::indent(&json::to_vec(value));
     // One space a level, where ours has two.
     let line = |line: &str| line[(line.len() - line.trim_start_matches(' ').len()) / 2..].to_owned();
     String::from_utf8_lossy(&indented).lines().map(line).collect()

@@ -1,33 +1,14 @@
 //! Words for defaults: what is absent is filled in, what is there stays, and nothing is made to find that out.
 
+use fairlead_api::gvk::Name;
 use fairlead_api::object::{Map, Value};
 use fairlead_api::protobuf;
 use fairlead_api::schema::Schema;
 
-/// Fills in a text.
-pub(crate) fn text(map: &mut Map, name: &'static str, value: &str) {
-    if map.get(name).is_none() {
-        map.insert(name, value);
-    }
-}
-
-/// Fills in a number.
-pub(crate) fn number(map: &mut Map, name: &'static str, value: i64) {
-    if map.get(name).is_none() {
-        map.insert(name, value);
-    }
-}
-
-/// Fills in a truth value.
-pub(crate) fn truth(map: &mut Map, name: &'static str, value: bool) {
-    if map.get(name).is_none() {
-        map.insert(name, value);
-    }
-}
-
-/// Fills in anything else.
-pub(crate) fn fill(map: &mut Map, name: &'static str, value: impl Into<Value>) {
-    if map.get(name).is_none() {
+/// Fills in a field.
+pub(crate) fn fill(map: &mut Map, name: impl Into<Name>, value: impl Into<Value>) {
+    let name = name.into();
+    if map.get(&name).is_none() {
         map.insert(name, value);
     }
 }
@@ -48,11 +29,6 @@ pub(crate) fn list<'m>(map: &'m mut Map, name: &str) -> &'m mut [Value] {
         Some(Value::List(elements)) => elements,
         _ => &mut [],
     }
-}
-
-/// The maps in the list of that name.
-pub(crate) fn maps<'m>(map: &'m mut Map, name: &str) -> impl Iterator<Item = &'m mut Map> {
-    list(map, name).iter_mut().filter_map(Value::as_map_mut)
 }
 
 /// Whether two values say the same: what is empty says as much as what is not there, as upstream's semantic equality has it.

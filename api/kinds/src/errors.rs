@@ -30,6 +30,13 @@ impl Errors {
         Errors::default()
     }
 
+    /// The errors that `check` finds.
+    pub(crate) fn of(check: impl FnOnce(&mut Errors)) -> Errors {
+        let mut errors = Errors::new();
+        check(&mut errors);
+        errors
+    }
+
     /// Adds one error.
     pub fn push(&mut self, error: Error) {
         if self.kept.len() < KEPT_MAX && self.kept_bytes < KEPT_BYTES_MAX {

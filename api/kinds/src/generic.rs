@@ -3,7 +3,7 @@
 use fairlead_api::object::{Object, Value};
 
 use crate::check::Cursor;
-use crate::strategy::{Errors, Part};
+use crate::strategy::{Cell, Errors, Part};
 
 /// What is wrong with an object and was not as wrong with the older one: nobody is kept from writing back what is stored.
 pub(crate) fn news(object: &Object, old: &Object, judge: impl Fn(&Object, &mut Errors)) -> Errors {
@@ -74,10 +74,18 @@ fn keep_metadata(object: &mut Object, old: &Object) {
     }
 }
 
-/// The creation time as the default table shows it: no age, as upstream.
-pub(crate) fn created_at(object: &Object) -> Value {
-    let text = object.metadata().and_then(|metadata| metadata.text("creationTimestamp"));
-    text.map_or(Value::Null, Value::from)
+/// The row of the default table: the name, and the creation time in place of an age, as upstream.
+pub(crate) fn default_cells(object: &Object) -> Vec<Cell> {
+    let created = object.metadata().and_then(|metadata| metadata.text("creationTimestamp"));
+    vec![object.name().into(), Cell::Value(created.map_or(Value::Null, Value::from))]
+}
+
+/// The fields that a write does not own, for the kinds of [`keep_other_part_whole`].
+pub(crate) fn reset_fields_whole(part: Part) -> &'static [&'static [&'static str]] {
+    match part {
+        Part::Main => &[&["status"]],
+        _ => &[&["metadata"], &["spec"]],
+    }
 }
 
 /// Labels or a selector as tables show them: `a=1,b=2`.

@@ -21,7 +21,6 @@ mod diff;
 mod discovery;
 mod edit;
 mod errors;
-mod events;
 mod flowcontrol;
 mod generic;
 mod judged;

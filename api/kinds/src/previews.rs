@@ -7,31 +7,39 @@ use fairlead_api::object::Object;
 use fairlead_api::time::{Instant, Precision};
 
 use crate::check::{Cursor, conditions};
-use crate::strategy::{Cell, Strategy};
+use crate::generic::default_cells;
+use crate::strategy::{Cell, Context, Strategy, Writes};
 
 const NONE: &str = "<none>";
 const STORAGE_VERSIONS_MAX: usize = 3;
 
-/// A kind that is only shown.
+/// A kind without rules of its own, which is only shown.
 #[derive(Debug)]
 struct Shown(fn(&Object) -> Vec<Cell>);
 
 impl Strategy for Shown {
+    fn writes(&self) -> Writes {
+        Writes::CONDITIONAL
+    }
+
+    fn prepare_create(&self, _: &Context<'_>, _: &mut Object) {}
+
     fn cells(&self, object: &Object) -> Vec<Cell> {
         (self.0)(object)
     }
 }
 
-pub(crate) fn strategy(group: &str, resource: &str) -> Option<&'static dyn Strategy> {
-    Some(match (group, resource) {
+/// What decides about a resource that has no rules.
+pub(crate) fn strategy(group: &str, resource: &str) -> &'static dyn Strategy {
+    match (group, resource) {
         ("certificates.k8s.io", "podcertificaterequests") => &Shown(pod_certificate_request),
         ("internal.apiserver.k8s.io", "storageversions") => &Shown(storage_version),
         ("resource.k8s.io", "devicetaintrules") => &Shown(device_taint_rule),
         ("resource.k8s.io", "resourcepoolstatusrequests") => &Shown(pool_status_request),
         ("scheduling.k8s.io", "podgroups") => &Shown(pod_group),
         ("scheduling.k8s.io", "workloads") => &Shown(workload),
-        _ => return None,
-    })
+        _ => &Shown(default_cells),
+    }
 }
 
 fn or_none(text: &str) -> Cell {

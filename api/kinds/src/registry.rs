@@ -2,45 +2,89 @@
 
 use fairlead_api::gvk::GroupResource;
 
+use crate::admissionregistration::{binding, policy::Policy, webhooks};
+use crate::apiextensions::custom_resource_definition::CustomResourceDefinition;
+use crate::autoscaling::horizontal_pod_autoscaler::HorizontalPodAutoscaler;
+use crate::resource::resource_claim_template::ResourceClaimTemplate;
+use crate::storagemigration::storage_version_migration::StorageVersionMigration;
 use crate::strategy::Strategy;
 use crate::{
-    admissionregistration, apiextensions, apiregistration, apps, autoscaling, batch, certificates, coordination, core,
-    discovery, events, flowcontrol, networking, node, policy, previews, rbac, resource, scheduling, storage,
-    storagemigration,
+    apiregistration, apps, batch, certificates, coordination, core, discovery, flowcontrol, networking, node, policy,
+    previews, rbac, resource, scheduling, storage,
 };
 
-/// A kind without rules of its own: the schema decides what it may hold.
-#[derive(Debug)]
-struct Plain;
-
-impl Strategy for Plain {}
+const ADMISSION: &str = "admissionregistration.k8s.io";
+const FLOW_CONTROL: &str = "flowcontrol.apiserver.k8s.io";
 
 /// What decides about a built-in resource's objects.
 pub fn strategy(resource: &GroupResource) -> &'static dyn Strategy {
-    let of_group = match resource.group.as_ref() {
-        "" => core::strategy(&resource.resource),
-        "admissionregistration.k8s.io" => admissionregistration::strategy(&resource.resource),
-        "apiextensions.k8s.io" => apiextensions::strategy(&resource.resource),
-        "apiregistration.k8s.io" => apiregistration::strategy(&resource.resource),
-        "apps" => apps::strategy(&resource.resource),
-        "autoscaling" => autoscaling::strategy(&resource.resource),
-        "batch" => batch::strategy(&resource.resource),
-        "certificates.k8s.io" => certificates::strategy(&resource.resource),
-        "coordination.k8s.io" => coordination::strategy(&resource.resource),
-        "discovery.k8s.io" => discovery::strategy(&resource.resource),
-        "events.k8s.io" => events::strategy(&resource.resource),
-        "flowcontrol.apiserver.k8s.io" => flowcontrol::strategy(&resource.resource),
-        "networking.k8s.io" => networking::strategy(&resource.resource),
-        "node.k8s.io" => node::strategy(&resource.resource),
-        "policy" => policy::strategy(&resource.resource),
-        "rbac.authorization.k8s.io" => rbac::strategy(&resource.resource),
-        "resource.k8s.io" => resource::strategy(&resource.resource),
-        "scheduling.k8s.io" => scheduling::strategy(&resource.resource),
-        "storage.k8s.io" => storage::strategy(&resource.resource),
-        "storagemigration.k8s.io" => storagemigration::strategy(&resource.resource),
-        _ => None,
-    };
-    of_group.or_else(|| previews::strategy(&resource.group, &resource.resource)).unwrap_or(&Plain)
+    match (resource.group.as_ref(), resource.resource.as_ref()) {
+        ("", "componentstatuses") => &core::component_status::ComponentStatus,
+        ("", "configmaps") => &core::config_map::ConfigMap,
+        ("", "endpoints") => &core::endpoints::Endpoints,
+        ("", "events") => &core::event::Event::Old,
+        ("", "limitranges") => &core::limit_range::LimitRange,
+        ("", "namespaces") => &core::namespace::Namespace,
+        ("", "nodes") => &core::node::Node,
+        ("", "persistentvolumeclaims") => &core::persistent_volume_claim::PersistentVolumeClaim,
+        ("", "persistentvolumes") => &core::persistent_volume::PersistentVolume,
+        ("", "pods") => &core::pod::Pod,
+        ("", "podtemplates") => &core::pod_template::PodTemplate,
+        ("", "replicationcontrollers") => &core::replication_controller::ReplicationController,
+        ("", "resourcequotas") => &core::resource_quota::ResourceQuota,
+        ("", "secrets") => &core::secret::Secret,
+        ("", "serviceaccounts") => &core::service_account::ServiceAccount,
+        ("", "services") => &core::service::Service,
+        (ADMISSION, "mutatingwebhookconfigurations") => &webhooks::Webhooks { mutate: true },
+        (ADMISSION, "validatingwebhookconfigurations") => &webhooks::Webhooks { mutate: false },
+        (ADMISSION, "mutatingadmissionpolicies") => &Policy { mutates: true },
+        (ADMISSION, "validatingadmissionpolicies") => &Policy { mutates: false },
+        (ADMISSION, "mutatingadmissionpolicybindings") => &binding::Binding { mutates: true },
+        (ADMISSION, "validatingadmissionpolicybindings") => &binding::Binding { mutates: false },
+        ("apiextensions.k8s.io", "customresourcedefinitions") => &CustomResourceDefinition,
+        ("apiregistration.k8s.io", "apiservices") => &apiregistration::api_service::ApiService,
+        ("apps", "controllerrevisions") => &apps::controller_revision::ControllerRevision,
+        ("apps", "daemonsets") => &apps::daemon_set::DaemonSet,
+        ("apps", "deployments") => &apps::deployment::Deployment,
+        ("apps", "replicasets") => &apps::replica_set::ReplicaSet,
+        ("apps", "statefulsets") => &apps::stateful_set::StatefulSet,
+        ("autoscaling", "horizontalpodautoscalers") => &HorizontalPodAutoscaler,
+        ("batch", "cronjobs") => &batch::cron_job::CronJob,
+        ("batch", "jobs") => &batch::job::Job,
+        ("certificates.k8s.io", "certificatesigningrequests") => &certificates::signing_request::SigningRequest,
+        ("certificates.k8s.io", "clustertrustbundles") => &certificates::trust_bundle::ClusterTrustBundle,
+        ("coordination.k8s.io", "leases") => &coordination::lease::Lease,
+        ("coordination.k8s.io", "leasecandidates") => &coordination::lease_candidate::LeaseCandidate,
+        ("discovery.k8s.io", "endpointslices") => &discovery::endpoint_slice::EndpointSlice,
+        // The objects are those of the legacy group, and so are the rules but for a few.
+        ("events.k8s.io", "events") => &core::event::Event::New,
+        (FLOW_CONTROL, "flowschemas") => &flowcontrol::flow_schema::FlowSchema,
+        (FLOW_CONTROL, "prioritylevelconfigurations") => &flowcontrol::priority_level::PriorityLevel,
+        ("networking.k8s.io", "ingresses") => &networking::ingress::Ingress,
+        ("networking.k8s.io", "ingressclasses") => &networking::ingress_class::IngressClass,
+        ("networking.k8s.io", "ipaddresses") => &networking::ip_address::IpAddress,
+        ("networking.k8s.io", "networkpolicies") => &networking::network_policy::NetworkPolicy,
+        ("networking.k8s.io", "servicecidrs") => &networking::service_cidr::ServiceCidr,
+        ("node.k8s.io", "runtimeclasses") => &node::runtime_class::RuntimeClass,
+        ("policy", "poddisruptionbudgets") => &policy::pod_disruption_budget::PodDisruptionBudget,
+        ("rbac.authorization.k8s.io", "roles") => &rbac::role::Role { of_cluster: false },
+        ("rbac.authorization.k8s.io", "clusterroles") => &rbac::role::Role { of_cluster: true },
+        ("rbac.authorization.k8s.io", "rolebindings") => &rbac::binding::Binding { of_cluster: false },
+        ("rbac.authorization.k8s.io", "clusterrolebindings") => &rbac::binding::Binding { of_cluster: true },
+        ("resource.k8s.io", "deviceclasses") => &resource::device_class::DeviceClass,
+        ("resource.k8s.io", "resourceclaims") => &resource::resource_claim::ResourceClaim,
+        ("resource.k8s.io", "resourceclaimtemplates") => &ResourceClaimTemplate,
+        ("resource.k8s.io", "resourceslices") => &resource::resource_slice::ResourceSlice,
+        ("scheduling.k8s.io", "priorityclasses") => &scheduling::priority_class::PriorityClass,
+        ("storage.k8s.io", "csidrivers") => &storage::csi_driver::CsiDriver,
+        ("storage.k8s.io", "csinodes") => &storage::csi_node::CsiNode,
+        ("storage.k8s.io", "csistoragecapacities") => &storage::csi_storage_capacity::CsiStorageCapacity,
+        ("storage.k8s.io", "storageclasses") => &storage::storage_class::StorageClass,
+        ("storage.k8s.io", "volumeattachments") => &storage::volume_attachment::VolumeAttachment,
+        ("storage.k8s.io", "volumeattributesclasses") => &storage::volume_attributes_class::VolumeAttributesClass,
+        ("storagemigration.k8s.io", "storageversionmigrations") => &StorageVersionMigration,
+        (group, resource) => previews::strategy(group, resource),
+    }
 }
 
 #[cfg(test)]

@@ -29,6 +29,17 @@ pub(crate) fn report(errors: &mut Errors, rows: &[(bool, &Cursor<'_>, Problem<'_
     }
 }
 
+pub(crate) fn has_all(list: &Cursor<'_>) -> bool {
+    list.items().any(|each| each.text() == "*")
+}
+
+/// Complains when `*` stands with others.
+pub(crate) fn all_alone(list: &Cursor<'_>, others: &str, errors: &mut Errors) {
+    if list.len() > 1 && has_all(list) {
+        list.invalid(errors, format!("if '*' is present, must not specify other {others}"));
+    }
+}
+
 /// For each key, how many equal keys precede it.
 pub(crate) fn occurrences<K: Hash + Eq>(keys: impl IntoIterator<Item = K>) -> impl Iterator<Item = usize> {
     let mut counts = HashMap::new();

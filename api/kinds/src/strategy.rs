@@ -54,6 +54,11 @@ pub struct Writes {
     pub unconditional_update: bool,
 }
 
+impl Writes {
+    /// A PUT must name the resourceVersion of an object that exists.
+    pub const CONDITIONAL: Writes = Writes { create_on_update: false, unconditional_update: false };
+}
+
 /// What happens to dependents when a delete does not say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Propagation {
@@ -120,11 +125,11 @@ impl<V: Into<Value>> From<V> for Cell {
     }
 }
 
-/// What decides about the objects of a kind. Everything has a default that suits a kind without rules of its own.
+/// What decides about the objects of a kind. Everything has a default that suits most kinds.
 pub trait Strategy: Debug + Send + Sync {
-    /// How writes behave.
+    /// How writes behave. Most kinds take a PUT without a resourceVersion, and are not created by one.
     fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: false }
+        Writes { create_on_update: false, unconditional_update: true }
     }
 
     /// When the generation rises.
@@ -153,9 +158,10 @@ pub trait Strategy: Debug + Send + Sync {
         let _ = object;
     }
 
-    /// Clears what clients may not say at creation, and sets what the server says.
+    /// Clears what clients may not say at creation, and sets what the server says. The default clears `status`.
     fn prepare_create(&self, context: &Context<'_>, object: &mut Object) {
-        let _ = (context, object);
+        let _ = context;
+        object.fields.remove("status");
     }
 
     /// Restores from `old` what this write may not change. For [`Part::Status`] the default takes `status` alone from the new
@@ -214,7 +220,7 @@ pub trait Strategy: Debug + Send + Sync {
 
     /// The object's row, one cell for each of `fairlead_api::table::columns`. The default suits the default columns.
     fn cells(&self, object: &Object) -> Vec<Cell> {
-        vec![object.name().into(), Cell::Value(crate::generic::created_at(object))]
+        crate::generic::default_cells(object)
     }
 
     /// The field of numbers by which the rows of a table are sorted; `None` leaves them in the order of their names.

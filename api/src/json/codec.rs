@@ -5,7 +5,6 @@
 //! `runtime/extension.go`, apiextensions `v1/marshal.go`.
 
 use super::decode::{Decoder, Unknown, word};
-use super::encode::encode_value;
 use super::error::{Error, Fault};
 use super::reader::{Reader, Token};
 use crate::object::{Map, Value};
@@ -64,9 +63,7 @@ pub(super) fn decode(codec: Codec, raw: &str, depth: usize) -> Result<Option<Val
 
 /// What such a type says of a value that is none of it; `None` when it takes it.
 pub(crate) fn complaint(codec: Codec, value: &Value) -> Option<String> {
-    let mut raw = Vec::new();
-    encode_value(&mut raw, value);
-    let raw = String::from_utf8(raw).expect("JSON is text");
+    let raw = super::to_string(value);
     decode(codec, &raw, 0).err().map(|fault| Error::from(fault).to_string())
 }
 

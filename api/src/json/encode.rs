@@ -61,7 +61,19 @@ fn fits(shape: Shape, value: &Value) -> bool {
     }
 }
 
-/// Any value, without a schema.
+/// Any value as JSON, without a schema.
+pub fn to_vec(value: &Value) -> Vec<u8> {
+    let mut out = Vec::new();
+    encode_value(&mut out, value);
+    out
+}
+
+/// The same as text.
+pub fn to_string(value: &Value) -> String {
+    String::from_utf8_lossy(&to_vec(value)).into_owned()
+}
+
+/// Appends any value, without a schema.
 pub fn encode_value(out: &mut Vec<u8>, value: &Value) {
     match value {
         Value::Null => out.extend_from_slice(b"null"),

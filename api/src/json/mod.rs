@@ -19,7 +19,7 @@ pub(crate) use codec::complaint;
 pub(crate) use compact::decode as decode_compact;
 pub use decode::{Decoded, PROBLEMS_MAX, Unknown, decode, decode_any, decode_free, decode_shared, decode_value};
 pub(crate) use decode::{decode_free_valid, decode_valid};
-pub use encode::{encode, encode_checked, encode_into, encode_value};
+pub use encode::{encode, encode_checked, encode_into, encode_value, to_string, to_vec};
 pub(crate) use encode::{escaped, is_empty, string};
 pub use error::Error;
 pub use indent::indent;

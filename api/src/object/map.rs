@@ -78,6 +78,20 @@ impl Map {
         self.list(name).iter().filter_map(Value::as_str)
     }
 
+    /// The maps among the elements of the list of that name.
+    pub fn maps<'m>(&'m self, name: &str) -> impl Iterator<Item = &'m Map> + use<'m> {
+        self.list(name).iter().filter_map(Value::as_map)
+    }
+
+    /// The same, to change.
+    pub fn maps_mut<'m>(&'m mut self, name: &str) -> impl Iterator<Item = &'m mut Map> + use<'m> {
+        let list = match self.get_mut(name) {
+            Some(Value::List(list)) => list.as_mut_slice(),
+            _ => &mut [],
+        };
+        list.iter_mut().filter_map(Value::as_map_mut)
+    }
+
     /// The value of that name, made if it is absent.
     pub fn entry(&mut self, name: impl Into<Name>) -> &mut Value {
         let name = name.into();

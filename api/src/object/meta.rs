@@ -22,14 +22,14 @@ impl Object {
     }
 
     fn set_text(&mut self, field: &'static str, text: &str) {
-        match text.is_empty() {
-            true => {
-                self.metadata_mut().remove(field);
-            }
-            false => {
-                self.metadata_mut().insert(field, text);
-            }
-        }
+        self.set(field, Some(text).filter(|text| !text.is_empty()));
+    }
+
+    fn set(&mut self, field: &'static str, value: Option<impl Into<Value>>) {
+        match value {
+            Some(value) => self.metadata_mut().insert(field, value),
+            None => self.metadata_mut().remove(field),
+        };
     }
 
     fn instant(&self, field: &str) -> Option<Instant> {
@@ -92,14 +92,7 @@ impl Object {
 
     /// Sets the generation; 0 removes it.
     pub fn set_generation(&mut self, generation: i64) {
-        match generation {
-            0 => {
-                self.metadata_mut().remove("generation");
-            }
-            generation => {
-                self.metadata_mut().insert("generation", generation);
-            }
-        }
+        self.set("generation", Some(generation).filter(|generation| *generation != 0));
     }
 
     /// When it was created.
@@ -129,14 +122,7 @@ impl Object {
 
     /// Sets how long its end may take.
     pub fn set_deletion_grace_period_seconds(&mut self, seconds: Option<i64>) {
-        match seconds {
-            None => {
-                self.metadata_mut().remove("deletionGracePeriodSeconds");
-            }
-            Some(seconds) => {
-                self.metadata_mut().insert("deletionGracePeriodSeconds", seconds);
-            }
-        }
+        self.set("deletionGracePeriodSeconds", seconds);
     }
 
     /// The labels.

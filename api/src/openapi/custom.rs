@@ -105,7 +105,7 @@ fn converted(form: Form, schema: &Map) -> Map {
     }
     if says("x-kubernetes-embedded-resource") && !(is_older && preserves) {
         with_object_fields(form, &mut out);
-        let mut names = out.get("required").and_then(Value::as_list).unwrap_or_default().to_vec();
+        let mut names = out.list("required").to_vec();
         for name in ["kind", "apiVersion"].map(Value::from) {
             if !names.contains(&name) {
                 names.push(name);
@@ -135,7 +135,7 @@ fn required(schema: &Map, names: &[Value]) -> Option<Value> {
 fn tell_either(out: &mut Map) {
     let either = ["integer", "string"].map(|kind| Value::Map([("type", kind)].into_iter().collect()));
     let is_told = |any_of: Option<&Value>| any_of.and_then(Value::as_list) == Some(&either[..]);
-    let all_of = out.get("allOf").and_then(Value::as_list).unwrap_or_default();
+    let all_of = out.list("allOf");
     if is_told(out.get("anyOf")) || is_told(all_of.first().and_then(|first| first.at(&["anyOf"]))) {
         return;
     }

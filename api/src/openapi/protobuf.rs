@@ -47,7 +47,7 @@ pub(super) fn map<'a>(of: &'a Map, name: &str) -> Option<&'a Map> {
 }
 
 pub(super) fn list<'a>(of: &'a Map, name: &str) -> &'a [Value] {
-    of.get(name).and_then(Value::as_list).unwrap_or_default()
+    of.list(name)
 }
 
 pub(super) fn text(out: &mut Vec<u8>, number: u32, value: Option<&Value>) {
@@ -86,8 +86,7 @@ pub(super) fn integer(out: &mut Vec<u8>, number: u32, value: Option<&Value>) {
 /// Any value, as YAML.
 pub(super) fn any(out: &mut Vec<u8>, number: u32, value: &Value) {
     put_message(out, number, |out| {
-        let mut yaml = Vec::new();
-        json::encode_value(&mut yaml, value);
+        let mut yaml = json::to_vec(value);
         yaml.push(b'\n');
         put_bytes(out, 2, &yaml);
     });

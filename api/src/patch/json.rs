@@ -143,8 +143,7 @@ impl Patch {
                 }
                 "copy" => {
                     let value = get(document, "copy", &from)?.cloned().unwrap_or_default();
-                    let mut text = Vec::new();
-                    json::encode_value(&mut text, &value);
+                    let text = json::to_vec(&value);
                     count(text.len())?;
                     fitting(&path, &value)?;
                     add(document, "copy", &path, value)?;

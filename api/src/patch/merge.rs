@@ -16,7 +16,8 @@ pub fn merge(target: &mut Value, patch: Value) {
     }
 }
 
-fn merge_maps(target: &mut Map, patch: Map) {
+/// The same for the fields of objects.
+pub fn merge_maps(target: &mut Map, patch: Map) {
     let Ok(()) = target.try_merge::<Infallible>(patch, |_, was, patch| {
         Ok(match (was, patch) {
             (_, Value::Null) => None,

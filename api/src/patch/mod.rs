@@ -169,12 +169,6 @@ fn shown(object: &Object) -> Map {
     codec::decode_free(&json, Unknown::Ignore).expect("what we have written is JSON").fields
 }
 
-fn written(value: &Value) -> Vec<u8> {
-    let mut json = Vec::new();
-    codec::encode_value(&mut json, value);
-    json
-}
-
 fn undecodable(error: &codec::Error) -> Status {
     Status::bad_request(format!("error decoding patch: {error}"))
 }
@@ -190,7 +184,7 @@ fn by_operations(object: &Object, body: &[u8], how: How<'_>) -> Result<Patched, 
     let problems = problems.iter().map(|problem| format!("json patch {problem}")).collect();
     let mut document = Value::Map(shown(object));
     patch.apply(&mut document).map_err(|_| Status::unprocessable())?;
-    let json = written(&document);
+    let json = codec::to_vec(&document);
     decoded(object, &json, || String::from_utf8_lossy(&json).into_owned(), problems, Map::new(), how)
 }
 
@@ -204,7 +198,7 @@ fn by_merging(object: &Object, body: &[u8], how: How<'_>) -> Result<Patched, Sta
     }
     let mut document = Value::Map(shown(object));
     merge::merge(&mut document, Value::Map(decoded_body.fields));
-    let json = written(&document);
+    let json = codec::to_vec(&document);
     decoded(object, &json, || String::from_utf8_lossy(&json).into_owned(), decoded_body.problems, Map::new(), how)
 }
 
@@ -235,7 +229,7 @@ fn strategically(object: &Object, body: &[u8], how: How<'_>) -> Result<Patched, 
         }
     }
     let fields = Value::Map(fields);
-    decoded(object, &written(&fields), shown, patch.problems, untouched, how).map_err(|status| {
+    decoded(object, &codec::to_vec(&fields), shown, patch.problems, untouched, how).map_err(|status| {
         let complaint = fields.as_map().and_then(|fields| converter::complaint(ty, fields));
         complaint.map_or(status, |why| invalid(shown(), why))
     })

@@ -186,7 +186,7 @@ fn a_strategic_patch_gives_the_same_as_with_the_whole_object_decoded_again() {
     ] {
         let mut whole = pod.fields.clone();
         strategic::merge(ty, &mut whole, codec::decode_free(body.as_bytes(), Unknown::Ignore).unwrap().fields).unwrap();
-        let expected = codec::decode(ty, &written(&Value::Map(whole)), Unknown::Ignore).unwrap().fields;
+        let expected = codec::decode(ty, &codec::to_vec(&Value::Map(whole)), Unknown::Ignore).unwrap().fields;
         let patched = patch(Kind::Strategic, &pod, body.as_bytes(), Strictness::Strict).unwrap();
         assert_eq!(patched.object.fields, expected, "{body}");
     }

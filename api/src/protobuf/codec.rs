@@ -30,8 +30,7 @@ pub(super) fn encode(out: &mut Vec<u8>, codec: Codec, value: &Value, schema: imp
         }
         (Codec::FieldsV1 | Codec::RawExtension | Codec::Json, Value::Raw(text)) => put_bytes(out, 1, text.as_bytes()),
         (Codec::FieldsV1 | Codec::RawExtension | Codec::Json, value) if *value != Value::Null => {
-            let mut text = Vec::new();
-            json::encode_value(&mut text, value);
+            let text = json::to_vec(value);
             put_bytes(out, 1, &text);
         }
         (Codec::SchemaOrBool(ty), value) => {

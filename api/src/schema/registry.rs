@@ -6,7 +6,9 @@
 //! rooms that prune and validate them keep their structural schemas).
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
+
+use fairlead_sync::RwLock;
 
 use super::resources::{self, Resource};
 use super::{Schema, TypeId};
@@ -83,7 +85,7 @@ impl Registry {
     /// The tables of this moment.
     pub fn tables(&self) -> Arc<Tables> {
         // A panic elsewhere cannot leave the tables half written: they are replaced as a whole.
-        Arc::clone(&self.now.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.now.read())
     }
 
     /// Adds custom resources, or replaces those of the same version and name; all become visible at once.
@@ -101,7 +103,7 @@ impl Registry {
     }
 
     fn change(&self, how: impl FnOnce(&mut Tables)) {
-        let mut now = self.now.write().unwrap_or_else(PoisonError::into_inner);
+        let mut now = self.now.write();
         let mut next = Tables::clone(&now);
         how(&mut next);
         *now = Arc::new(next);

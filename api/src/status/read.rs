@@ -59,7 +59,7 @@ impl Status {
 
 fn details(map: &Map) -> Details {
     let text = |map: &Map, name: &str| map.text(name).unwrap_or_default().to_owned();
-    let causes = map.get("causes").and_then(Value::as_list).unwrap_or_default().iter().filter_map(Value::as_map);
+    let causes = map.maps("causes");
     Details {
         name: text(map, "name"),
         group: text(map, "group"),

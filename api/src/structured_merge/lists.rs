@@ -56,7 +56,5 @@ fn keyed_element<'a>(keys: &'a [(Cow<'static, str>, Option<Value>)], map: &'a Ma
 }
 
 fn other(value: &Value) -> Scalar<'static> {
-    let mut out = Vec::new();
-    crate::json::encode_value(&mut out, value);
-    Scalar::Other(Cow::Owned(String::from_utf8_lossy(&out).into_owned()))
+    Scalar::Other(Cow::Owned(crate::json::to_string(value)))
 }

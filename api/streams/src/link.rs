@@ -2,11 +2,12 @@
 
 use std::io;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use fairlead_sync::Mutex;
 use futures::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -97,13 +98,13 @@ impl Link {
 
     /// Restarts the idle timeout.
     pub(crate) fn touch(&self) {
-        *self.last_active.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        *self.last_active.lock() = Instant::now();
     }
 
     async fn idle(&self, limit: Option<Duration>) {
         let Some(limit) = limit else { return std::future::pending().await };
         loop {
-            let silent = self.last_active.lock().unwrap_or_else(PoisonError::into_inner).elapsed();
+            let silent = self.last_active.lock().elapsed();
             if silent >= limit {
                 return;
             }

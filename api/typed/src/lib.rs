@@ -33,6 +33,7 @@ mod generated;
 mod kind;
 mod placement;
 pub mod pod;
+pub mod quota;
 mod time;
 pub mod well_known;
 

@@ -9,7 +9,6 @@ use crate::collections::Entries;
 use crate::core_v1::{Container, EphemeralContainer, Node, Pod, PodSpec, PodTemplateSpec, ResourceRequirements};
 use crate::element::Struct as _;
 use crate::kind::Kind;
-use crate::time::InstantExt as _;
 
 /// Amounts by resource name.
 pub type Resources = BTreeMap<String, Quantity>;
@@ -45,14 +44,6 @@ impl Pod {
     /// Since when it is ready; `None` if it is not, or does not say.
     pub fn ready_since(&self) -> Option<Instant> {
         self.status().condition("Ready").filter(|ready| ready.status() == "True")?.last_transition_time()
-    }
-
-    /// Whether it has been ready for `min_ready_seconds`.
-    pub fn is_available(&self, min_ready_seconds: i64, now: Instant) -> bool {
-        match min_ready_seconds {
-            0 => self.is_ready(),
-            _ => self.ready_since().is_some_and(|since| since.plus_seconds(min_ready_seconds) <= now),
-        }
     }
 
     /// Whether it mirrors a static pod.

@@ -12,7 +12,7 @@ use fairlead_api::object::{Map, Object, Value};
 use fairlead_api::status::Status;
 
 use super::namespaces::labels;
-use super::parts::{map, maps, spec, text};
+use super::parts::{map, spec, text};
 use super::{Operation, Plugin, Review};
 use crate::objects::Objects;
 
@@ -30,14 +30,14 @@ fn is_asked(of: &Map) -> bool {
 
 /// Which request of a claim's spec asks for it. Upstream's path leaves `exactly` out, and of templates the outer `spec`.
 fn requested(spec: &Map) -> Option<Path> {
-    let at = maps(map(spec, "devices"), "requests").position(|request| is_asked(map(request, "exactly")))?;
+    let at = map(spec, "devices").maps("requests").position(|request| is_asked(map(request, "exactly")))?;
     Some(Path::new("spec").child("devices").child("requests").index(at).child(ADMIN_ACCESS))
 }
 
 /// Which device was given with it.
 fn given(claim: &Object) -> Option<Path> {
     let allocation = map(claim.fields.map("status")?, "allocation");
-    let at = maps(map(allocation, "devices"), "results").position(is_asked)?;
+    let at = map(allocation, "devices").maps("results").position(is_asked)?;
     let path = Path::new("status").child("allocation").child("devices").child("results");
     Some(path.index(at).child(ADMIN_ACCESS))
 }
@@ -57,10 +57,6 @@ fn asked(review: &Review) -> Option<Path> {
 
 #[async_trait]
 impl Plugin for AdminAccess {
-    fn name(&self) -> &'static str {
-        "DRAAdminAccess"
-    }
-
     async fn validate(&self, review: &mut Review) -> Result<(), Status> {
         let Some(path) = asked(review) else {
             review.was_idle = true;

@@ -8,18 +8,14 @@ use fairlead_api::field::{self, Path};
 use fairlead_api::object::{Map, Object};
 use fairlead_api::status::Status;
 
-use super::parts::{CONTAINERS, maps, maps_mut, spec, text};
+use super::parts::{CONTAINERS, spec, text};
 use super::{Operation, Plugin, Review};
 
 /// Lets all through.
 #[derive(Debug)]
 pub(super) struct AlwaysAdmit;
 
-impl Plugin for AlwaysAdmit {
-    fn name(&self) -> &'static str {
-        "AlwaysAdmit"
-    }
-}
+impl Plugin for AlwaysAdmit {}
 
 /// Refuses all.
 #[derive(Debug)]
@@ -27,10 +23,6 @@ pub(super) struct AlwaysDeny;
 
 #[async_trait]
 impl Plugin for AlwaysDeny {
-    fn name(&self) -> &'static str {
-        "AlwaysDeny"
-    }
-
     fn judges_connections(&self) -> bool {
         true
     }
@@ -63,17 +55,13 @@ fn is_meant(review: &Review) -> bool {
 
 #[async_trait]
 impl Plugin for AlwaysPullImages {
-    fn name(&self) -> &'static str {
-        "AlwaysPullImages"
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         if is_meant(review)
             && let Some(pod) = &mut review.object
         {
             let spec = pod.fields.map_entry("spec");
             for list in CONTAINERS {
-                maps_mut(spec, list).for_each(|container| drop(container.insert("imagePullPolicy", "Always")));
+                spec.maps_mut(list).for_each(|container| drop(container.insert("imagePullPolicy", "Always")));
             }
         }
         Ok(())
@@ -85,7 +73,7 @@ impl Plugin for AlwaysPullImages {
         for list in CONTAINERS {
             let at = Path::new("spec").child(list);
             let wrong = |(_, container): &(usize, &Map)| text(container, "imagePullPolicy") != "Always";
-            errors.extend(maps(spec(pod), list).enumerate().filter(wrong).map(|(index, container)| {
+            errors.extend(spec(pod).maps(list).enumerate().filter(wrong).map(|(index, container)| {
                 let path = at.index(index).child("imagePullPolicy");
                 field::Error::not_supported(&path, text(container, "imagePullPolicy"), &["Always"])
             }));

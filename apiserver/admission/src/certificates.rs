@@ -81,14 +81,6 @@ fn signs(new: &Object, old: &Object) -> bool {
 
 #[async_trait]
 impl Plugin for ForSigner {
-    fn name(&self) -> &'static str {
-        match self.act {
-            Act::Approve => "CertificateApproval",
-            Act::Sign => "CertificateSigning",
-            Act::Attest => "ClusterTrustBundleAttest",
-        }
-    }
-
     async fn validate(&self, review: &mut Review) -> Result<(), Status> {
         let Some(signer) = self.act.signer(review) else { return Ok(()) };
         let (verb, what) = match self.act {
@@ -129,10 +121,6 @@ pub(super) struct SubjectRestriction;
 
 #[async_trait]
 impl Plugin for SubjectRestriction {
-    fn name(&self) -> &'static str {
-        "CertificateSubjectRestriction"
-    }
-
     async fn validate(&self, review: &mut Review) -> Result<(), Status> {
         let is_meant = review.operation == Operation::Create && review.is_of(GROUP, REQUESTS);
         let request = review.object.as_ref().filter(|request| is_meant && text(spec(request), "signerName") == CLIENTS);

@@ -11,7 +11,6 @@ use fairlead_api::schema::Registry;
 use fairlead_api::text::quote;
 use serde::Deserialize;
 
-use super::Plugin;
 use super::always::{AlwaysAdmit, AlwaysDeny, AlwaysPullImages};
 use super::certificates::{Act, ForSigner, SubjectRestriction};
 use super::default_class::DefaultClass;
@@ -38,6 +37,7 @@ use super::toleration_limits::{self, PodTolerationRestriction};
 use super::tolerations::{DefaultTolerationSeconds, ExtendedResourceToleration};
 use super::topology::PodTopologyLabels;
 use super::webhooks::{Phase, Webhooks};
+use super::{NamedPlugin, Plugin};
 use crate::authz::Authorizer;
 use crate::config;
 use crate::metrics;
@@ -310,7 +310,7 @@ fn check(settings: &config::Admission) -> Result<(), Error> {
 ///
 /// # Errors
 /// [`Error`] for names that cannot be honoured.
-pub fn chain(settings: &config::Admission, parts: &Parts) -> Result<Vec<Arc<dyn Plugin>>, Error> {
+pub fn chain(settings: &config::Admission, parts: &Parts) -> Result<Vec<NamedPlugin>, Error> {
     check(settings)?;
     let (mut chain, file) = (Vec::new(), Settings::read(settings.config.as_deref())?);
     for (name, how) in ORDER {
@@ -325,7 +325,7 @@ pub fn chain(settings: &config::Admission, parts: &Parts) -> Result<Vec<Arc<dyn 
         if is_wanted {
             let plugin =
                 plain(name, parts, settings).map_or_else(|| told(name, parts, &file), |plugin| Ok(Some(plugin)));
-            chain.extend(plugin?);
+            chain.extend(plugin?.map(|plugin| (name, plugin)));
         }
     }
     Ok(chain)
@@ -359,7 +359,7 @@ mod tests {
             metrics: metrics::Admission::default(),
         };
         let chain = chain(&settings, &parts).map_err(|error| error.to_string())?;
-        Ok(chain.iter().map(|plugin| plugin.name()).collect())
+        Ok(chain.iter().map(|(name, _)| *name).collect())
     }
 
     #[test]

@@ -18,7 +18,6 @@ use crate::objects::Objects;
 #[derive(Debug)]
 pub(super) struct DefaultClass {
     objects: Arc<dyn Objects>,
-    name: &'static str,
     /// Whose classes, and which.
     of: GroupResource,
     classes: GroupResource,
@@ -34,7 +33,6 @@ impl DefaultClass {
     pub(super) fn storage(objects: Arc<dyn Objects>) -> DefaultClass {
         DefaultClass {
             objects,
-            name: "DefaultStorageClass",
             of: GroupResource::of("", "persistentvolumeclaims"),
             classes: GroupResource::of("storage.k8s.io", "storageclasses"),
             field: "storageClassName",
@@ -47,7 +45,6 @@ impl DefaultClass {
     pub(super) fn ingress(objects: Arc<dyn Objects>) -> DefaultClass {
         DefaultClass {
             objects,
-            name: "DefaultIngressClass",
             of: GroupResource::of("networking.k8s.io", "ingresses"),
             classes: GroupResource::of("networking.k8s.io", "ingressclasses"),
             field: "ingressClassName",
@@ -63,10 +60,6 @@ impl DefaultClass {
 
 #[async_trait]
 impl Plugin for DefaultClass {
-    fn name(&self) -> &'static str {
-        self.name
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         let Some(object) = review.created(&self.of.group, &self.of.resource) else { return Ok(()) };
         if spec(object).get(self.field).is_some() || annotation(object, self.annotation).is_some() {

@@ -30,10 +30,6 @@ pub struct Escalation {
 
 #[async_trait]
 impl Plugin for Escalation {
-    fn name(&self) -> &'static str {
-        "RBACEscalation"
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         let resource = GroupResource { group: review.resource_group.clone(), resource: review.resource.clone() };
         let is_write = matches!(review.operation, Operation::Create | Operation::Update);

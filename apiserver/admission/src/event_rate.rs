@@ -3,7 +3,6 @@
 //! Promises: as many counters as the settings say; the ones that were not used for longest make room.
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/eventratelimit`.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -12,6 +11,7 @@ use fairlead_api::object::Value;
 use fairlead_api::status::{Reason, Status};
 use fairlead_client::rate::Bucket;
 use fairlead_client::recent::Recent;
+use fairlead_sync::Mutex;
 use serde::Deserialize;
 
 use super::parts::{map, text};
@@ -112,7 +112,7 @@ impl Limit {
     /// Why an event is too much, if it is.
     fn judge(&self, review: &Review) -> Option<String> {
         let key = self.key(review);
-        let mut counters = self.counters.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counters = self.counters.lock();
         let is_taken = counters.entry(key.clone(), || Bucket::every(self.interval, self.burst)).try_take();
         (!is_taken).then(|| format!("Too many requests: limit reached on type {} for key {key}", self.kind))
     }
@@ -120,10 +120,6 @@ impl Limit {
 
 #[async_trait]
 impl Plugin for EventRateLimit {
-    fn name(&self) -> &'static str {
-        "EventRateLimit"
-    }
-
     async fn validate(&self, review: &mut Review) -> Result<(), Status> {
         let is_written = matches!(review.operation, Operation::Create | Operation::Update);
         let is_event = review.kind.kind == "Event" && review.kind.group.is_empty();

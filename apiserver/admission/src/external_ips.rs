@@ -14,10 +14,6 @@ pub(super) struct DenyServiceExternalIps;
 
 #[async_trait]
 impl Plugin for DenyServiceExternalIps {
-    fn name(&self) -> &'static str {
-        "DenyServiceExternalIPs"
-    }
-
     async fn validate(&self, review: &mut Review) -> Result<(), Status> {
         let is_write = matches!(review.operation, Operation::Create | Operation::Update);
         let Some(service) = review.object.as_ref().filter(|_| is_write && review.is_of("", "services")) else {

@@ -13,7 +13,7 @@ use fairlead_api::object::{Map, Object, Value};
 use fairlead_api::status::Status;
 use serde::Deserialize;
 
-use super::parts::{map, maps, spec, text};
+use super::parts::{map, spec, text};
 use super::{Operation, Plugin, Review};
 use crate::expiring::{Expiring, Key};
 use crate::webhook::Webhook;
@@ -91,8 +91,7 @@ impl ImagePolicy {
     }
 
     async fn ask(&self, question: Map) -> Result<Answer, String> {
-        let mut text = Vec::new();
-        json::encode_value(&mut text, &Value::Map(question.clone()));
+        let text = json::to_vec(&Value::Map(question.clone()));
         let key = Key::of([text]);
         if let Some(known) = self.answers.get(&key) {
             return Ok(known);
@@ -123,7 +122,7 @@ fn question(review: &Review, pod: &Object) -> Map {
         _ => &["ephemeralContainers"],
     };
     let image = |container: &Map| Value::Map([("image", text(container, "image"))].into_iter().collect());
-    let images: Vec<Value> = lists.iter().flat_map(|list| maps(spec(pod), list)).map(image).collect();
+    let images: Vec<Value> = lists.iter().flat_map(|list| spec(pod).maps(list)).map(image).collect();
     let annotations = pod.annotations().filter(|(key, _)| key.contains(".image-policy.k8s.io/"));
     let annotations: Map = annotations.map(|(key, value)| (key.to_owned(), value)).collect();
     let mut question: Map = [("containers", images)].into_iter().collect();
@@ -136,10 +135,6 @@ fn question(review: &Review, pod: &Object) -> Map {
 
 #[async_trait]
 impl Plugin for ImagePolicy {
-    fn name(&self) -> &'static str {
-        "ImagePolicyWebhook"
-    }
-
     async fn validate(&self, review: &mut Review) -> Result<(), Status> {
         let is_meant = matches!(review.operation, Operation::Create | Operation::Update)
             && review.resource == "pods"

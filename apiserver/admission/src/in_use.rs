@@ -44,10 +44,6 @@ pub(super) struct StorageObjectInUseProtection;
 
 #[async_trait]
 impl Plugin for StorageObjectInUseProtection {
-    fn name(&self) -> &'static str {
-        "StorageObjectInUseProtection"
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         if review.is_of("", "persistentvolumes")
             && let Some(old) = &review.old

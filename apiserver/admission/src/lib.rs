@@ -178,12 +178,12 @@ impl Review {
     }
 }
 
+/// A plugin with its name in `--enable-admission-plugins` and in metrics.
+pub type NamedPlugin = (&'static str, Arc<dyn Plugin>);
+
 /// A reviewer. Both calls may come more than once for a write, with newer objects.
 #[async_trait]
 pub trait Plugin: fmt::Debug + Send + Sync {
-    /// Its name in `--enable-admission-plugins`.
-    fn name(&self) -> &'static str;
-
     /// Whether it has a say in connections, too.
     fn judges_connections(&self) -> bool {
         false

@@ -14,7 +14,7 @@ use fairlead_api::status::Status;
 use fairlead_kinds::check::resources::quantity;
 use fairlead_kinds::pod_needs;
 
-use super::parts::{map, maps, maps_mut, spec, text};
+use super::parts::{map, spec, text};
 use super::{Operation, Plugin, Review};
 use crate::objects::Objects;
 
@@ -44,10 +44,6 @@ fn is_meant(review: &Review) -> bool {
 
 #[async_trait]
 impl Plugin for LimitRanger {
-    fn name(&self) -> &'static str {
-        "LimitRanger"
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         if !is_meant(review) || review.resource != "pods" {
             return Ok(());
@@ -63,7 +59,7 @@ impl Plugin for LimitRanger {
         let Some(object) = review.object.as_ref().filter(|_| is_meant(review)) else { return Ok(()) };
         for range in self.0.list(&LIMIT_RANGES, &review.namespace).await? {
             let mut said = Vec::new();
-            for limit in maps(spec(&range), "limits") {
+            for limit in spec(&range).maps("limits") {
                 match (text(limit, "type"), review.resource.as_ref()) {
                     ("Container", "pods") => containers(limit, object, &mut said),
                     ("Pod", "pods") => {
@@ -85,14 +81,14 @@ impl Plugin for LimitRanger {
 /// Gives containers what a range has for those that do not say, and notes it down.
 fn fill_in(range: &Object, pod: &mut Object) {
     let (mut requests, mut limits) = (BTreeMap::new(), BTreeMap::new());
-    for limit in maps(spec(range), "limits").filter(|limit| text(limit, "type") == "Container") {
+    for limit in spec(range).maps("limits").filter(|limit| text(limit, "type") == "Container") {
         requests.extend(map(limit, "defaultRequest").iter());
         limits.extend(map(limit, "default").iter());
     }
     let mut notes = Vec::new();
     let pod_spec = pod.fields.map_entry("spec");
     for (field, kind) in [("containers", "container"), ("initContainers", "init container")] {
-        for container in maps_mut(pod_spec, field) {
+        for container in pod_spec.maps_mut(field) {
             let name = text(container, "name").to_owned();
             for (what, list, defaults) in [("request", "requests", &requests), ("limit", "limits", &limits)] {
                 let known = map(map(container, "resources"), list);
@@ -120,7 +116,7 @@ fn amounts<'m>(of: &'m Map, list: &str) -> Amounts<'m> {
 }
 
 fn containers(limit: &Map, pod: &Object, said: &mut Vec<String>) {
-    for container in ["containers", "initContainers"].into_iter().flat_map(|field| maps(spec(pod), field)) {
+    for container in ["containers", "initContainers"].into_iter().flat_map(|field| spec(pod).maps(field)) {
         let resources = map(container, "resources");
         within(limit, &amounts(resources, "requests"), &amounts(resources, "limits"), said);
     }

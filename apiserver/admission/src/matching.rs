@@ -9,7 +9,7 @@ use fairlead_api::schema::{Definition, Registry};
 use fairlead_api::selector::Labels;
 use fairlead_api::status::Status;
 
-use super::parts::{maps, text};
+use super::parts::text;
 use super::{Operation, Review};
 use crate::objects::Objects;
 
@@ -122,7 +122,7 @@ pub(super) struct Meant {
 
 impl Meant {
     fn read(of: &Map, rules: &str, excluded: &str, is_open: bool) -> Meant {
-        let read = |list: &str| maps(of, list).map(Rule::read).collect();
+        let read = |list: &str| of.maps(list).map(Rule::read).collect();
         Meant {
             rules: read(rules),
             excluded: read(excluded),

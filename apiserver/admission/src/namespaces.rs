@@ -6,13 +6,14 @@
 //! `plugin/pkg/admission/namespace`.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use fairlead_api::gvk::{GroupResource, GroupVersionKind};
 use fairlead_api::object::{Map, Object};
 use fairlead_api::status::{Reason, Status};
+use fairlead_sync::Mutex;
 use tokio::time::Instant;
 
 use super::parts::{map, text};
@@ -47,7 +48,7 @@ impl Lifecycle {
     }
 
     fn remember(&self, name: &str) {
-        let mut ending = self.ending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ending = self.ending.lock();
         if ending.len() == ENDING_MAX {
             ending.pop_front();
         }
@@ -55,17 +56,13 @@ impl Lifecycle {
     }
 
     fn is_ending(&self, name: &str) -> bool {
-        let ending = self.ending.lock().unwrap_or_else(PoisonError::into_inner);
+        let ending = self.ending.lock();
         ending.iter().any(|(each, since)| each == name && since.elapsed() < ENDING_FOR)
     }
 }
 
 #[async_trait]
 impl Plugin for Lifecycle {
-    fn name(&self) -> &'static str {
-        "NamespaceLifecycle"
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         if is_namespace(review) {
             if review.operation == Operation::Delete {
@@ -105,10 +102,6 @@ pub(super) struct Exists(pub(super) Arc<dyn Objects>);
 
 #[async_trait]
 impl Plugin for Exists {
-    fn name(&self) -> &'static str {
-        "NamespaceExists"
-    }
-
     async fn validate(&self, review: &mut Review) -> Result<(), Status> {
         if review.namespace.is_empty() || is_namespace(review) || is_there(&*self.0, &review.namespace).await? {
             return Ok(());
@@ -128,10 +121,6 @@ pub(super) struct AutoProvision(pub(super) Arc<dyn Objects>);
 
 #[async_trait]
 impl Plugin for AutoProvision {
-    fn name(&self) -> &'static str {
-        "NamespaceAutoProvision"
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         let is_meant = review.operation == Operation::Create && !review.namespace.is_empty() && !is_namespace(review);
         if !is_meant || review.dry_run || is_there(&*self.0, &review.namespace).await? {

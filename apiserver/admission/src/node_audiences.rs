@@ -14,7 +14,7 @@ use fairlead_api::status::Status;
 use fairlead_api::text::quote;
 
 use super::Review;
-use super::parts::{map, maps, spec, text};
+use super::parts::{map, spec, text};
 use crate::authz::{Attributes, Authorizer, Decision};
 use crate::objects::Objects;
 
@@ -68,14 +68,14 @@ pub(super) async fn refusal(
 /// Whether a volume of the pod names the audience.
 async fn is_named(objects: &dyn Objects, pod: &Object, audience: &str) -> Result<bool, Status> {
     let is_meant = |token: &Map| text(token, "audience") == audience;
-    for volume in maps(spec(pod), "volumes") {
+    for volume in spec(pod).maps("volumes") {
         let sources = map(volume, "projected");
-        if maps(sources, "sources").filter_map(|source| source.map("serviceAccountToken")).any(is_meant) {
+        if sources.maps("sources").filter_map(|source| source.map("serviceAccountToken")).any(is_meant) {
             return Ok(true);
         }
         let Some(driver) = driver(objects, pod, volume).await? else { continue };
         let driver = objects.get(&DRIVERS, "", &driver).await?;
-        if driver.is_some_and(|driver| maps(spec(&driver), "tokenRequests").any(is_meant)) {
+        if driver.is_some_and(|driver| spec(&driver).maps("tokenRequests").any(is_meant)) {
             return Ok(true);
         }
     }

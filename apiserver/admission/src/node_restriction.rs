@@ -12,7 +12,7 @@ use fairlead_api::status::Status;
 use fairlead_api::text::quote;
 
 use super::certificates::Subject;
-use super::parts::{annotation, containers, map, maps, spec, text};
+use super::parts::{annotation, containers, map, spec, text};
 use super::service_account::names_secrets;
 use super::{Operation, Plugin, Review, node_audiences};
 use crate::authz::Authorizer;
@@ -77,10 +77,6 @@ type Judged = Result<(), Refusal>;
 
 #[async_trait]
 impl Plugin for NodeRestriction {
-    fn name(&self) -> &'static str {
-        "NodeRestriction"
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         let node = review.user.name.strip_prefix(NODE_PREFIX).filter(|_| review.user.is_in(NODE_GROUP));
         let Some(node) = node else { return Ok(()) };
@@ -196,11 +192,11 @@ fn mirrored(node: &str, pod: &Object) -> Judged {
     let owner = owners.first().and_then(Value::as_map);
     let uses = |what: &str| format!("can not create pods that reference {what}");
     let config = containers(spec).any(|container| {
-        maps(container, "envFrom").any(|source| source.map("configMapRef").is_some())
-            || maps(container, "env").any(|variable| map(variable, "valueFrom").map("configMapKeyRef").is_some())
+        container.maps("envFrom").any(|source| source.map("configMapRef").is_some())
+            || container.maps("env").any(|variable| map(variable, "valueFrom").map("configMapKeyRef").is_some())
     });
-    let sources = || maps(spec, "volumes").flat_map(|volume| maps(map(volume, "projected"), "sources"));
-    let has_volume = |kind: &str| maps(spec, "volumes").any(|volume| volume.map(kind).is_some());
+    let sources = || spec.maps("volumes").flat_map(|volume| map(volume, "projected").maps("sources"));
+    let has_volume = |kind: &str| spec.maps("volumes").any(|volume| volume.map(kind).is_some());
     let why = match () {
         () if annotation(pod, MIRROR).is_none() => {
             return Err(format!(

@@ -5,7 +5,7 @@
 use async_trait::async_trait;
 use fairlead_api::status::Status;
 
-use super::parts::{list, maps, structure, text};
+use super::parts::{list, structure, text};
 use super::tolerations::NOT_READY;
 use super::{Plugin, Review};
 
@@ -15,14 +15,10 @@ pub(super) struct TaintNodesByCondition;
 
 #[async_trait]
 impl Plugin for TaintNodesByCondition {
-    fn name(&self) -> &'static str {
-        "TaintNodesByCondition"
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         let Some(node) = review.created("", "nodes") else { return Ok(()) };
         let spec = node.fields.map_entry("spec");
-        if !maps(spec, "taints").any(|taint| text(taint, "key") == NOT_READY && text(taint, "effect") == "NoSchedule") {
+        if !spec.maps("taints").any(|taint| text(taint, "key") == NOT_READY && text(taint, "effect") == "NoSchedule") {
             list(spec, "taints").push(structure([("key", NOT_READY.into()), ("effect", "NoSchedule".into())]));
         }
         Ok(())

@@ -49,10 +49,6 @@ impl OwnerReferences {
 
 #[async_trait]
 impl Plugin for OwnerReferences {
-    fn name(&self) -> &'static str {
-        "OwnerReferencesPermissionEnforcement"
-    }
-
     async fn validate(&self, review: &mut Review) -> Result<(), Status> {
         let (is_write, resource) =
             (matches!(review.operation, Operation::Create | Operation::Update), review.group_resource());

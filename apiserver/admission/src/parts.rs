@@ -30,14 +30,9 @@ pub(super) fn text<'m>(of: &'m Map, name: &str) -> &'m str {
     of.text(name).unwrap_or_default()
 }
 
-/// The maps in the list of that name.
-pub(super) fn maps<'m>(of: &'m Map, name: &str) -> impl Iterator<Item = &'m Map> {
-    of.list(name).iter().filter_map(Value::as_map)
-}
-
 /// All containers of a pod's spec.
 pub(super) fn containers(spec: &Map) -> impl Iterator<Item = &Map> {
-    CONTAINERS.into_iter().flat_map(|list| maps(spec, list))
+    CONTAINERS.into_iter().flat_map(|list| spec.maps(list))
 }
 
 /// The list of that name to change; made if there is none.
@@ -50,15 +45,6 @@ pub(super) fn list<'m>(of: &'m mut Map, name: &'static str) -> &'m mut Vec<Value
         Value::List(list) => list,
         _ => unreachable!("it was just made a list"),
     }
-}
-
-/// The maps in the list of that name, to change.
-pub(super) fn maps_mut<'m>(of: &'m mut Map, name: &str) -> impl Iterator<Item = &'m mut Map> {
-    let list = match of.get_mut(name) {
-        Some(Value::List(list)) => list.as_mut_slice(),
-        _ => &mut [],
-    };
-    list.iter_mut().filter_map(Value::as_map_mut)
 }
 
 /// An annotation.

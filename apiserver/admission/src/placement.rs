@@ -12,7 +12,7 @@ use fairlead_api::status::Status;
 use serde::Deserialize;
 
 use super::matching::namespace;
-use super::parts::{annotation, map, maps, spec, text};
+use super::parts::{annotation, map, spec, text};
 use super::{Operation, Plugin, Review};
 use crate::objects::Objects;
 
@@ -82,10 +82,6 @@ impl PodNodeSelector {
 
 #[async_trait]
 impl Plugin for PodNodeSelector {
-    fn name(&self) -> &'static str {
-        "PodNodeSelector"
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         if !PodNodeSelector::is_meant(review) {
             return Ok(());
@@ -122,10 +118,6 @@ pub(super) struct AntiAffinity;
 
 #[async_trait]
 impl Plugin for AntiAffinity {
-    fn name(&self) -> &'static str {
-        "LimitPodHardAntiAffinityTopology"
-    }
-
     async fn validate(&self, review: &mut Review) -> Result<(), Status> {
         const HOST: &str = "kubernetes.io/hostname";
         let is_written = matches!(review.operation, Operation::Create | Operation::Update);
@@ -134,7 +126,7 @@ impl Plugin for AntiAffinity {
         };
         let terms = map(map(spec(pod), "affinity"), "podAntiAffinity");
         let mut keys =
-            maps(terms, "requiredDuringSchedulingIgnoredDuringExecution").map(|term| text(term, "topologyKey"));
+            terms.maps("requiredDuringSchedulingIgnoredDuringExecution").map(|term| text(term, "topologyKey"));
         match keys.find(|key| *key != HOST) {
             None => Ok(()),
             Some(key) => Err(review.forbidden(&format!(

@@ -75,10 +75,6 @@ fn set(pod: &mut Object, class: Option<&Object>) -> Result<(), String> {
 
 #[async_trait]
 impl Plugin for Priority {
-    fn name(&self) -> &'static str {
-        "Priority"
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         if !review.is_of("", "pods") {
             return Ok(());

@@ -59,10 +59,6 @@ fn check(spec: &Cursor<'_>) -> Errors {
 
 #[async_trait]
 impl Plugin for DenyPrivileged {
-    fn name(&self) -> &'static str {
-        DENY_PRIVILEGED
-    }
-
     async fn validate(&self, review: &mut Review) -> Result<(), Status> {
         // Upstream does not validate a StatefulSet's template while the stored one is invalid. Its pods are still rejected.
         if review.is_of("apps", "statefulsets") && !violations(review, review.old.as_deref()).is_empty() {

@@ -36,10 +36,6 @@ pub(super) fn class(claim: &Object) -> &str {
 
 #[async_trait]
 impl Plugin for ClaimResize {
-    fn name(&self) -> &'static str {
-        "PersistentVolumeClaimResize"
-    }
-
     async fn validate(&self, review: &mut Review) -> Result<(), Status> {
         let is_meant = review.operation == Operation::Update && review.is_of("", "persistentvolumeclaims");
         let (Some(claim), Some(old), true) = (&review.object, &review.old, is_meant) else { return Ok(()) };
@@ -67,10 +63,6 @@ pub(super) struct PodResize(pub(super) Arc<dyn Objects>);
 
 #[async_trait]
 impl Plugin for PodResize {
-    fn name(&self) -> &'static str {
-        "PodResizeValidator"
-    }
-
     async fn validate(&self, review: &mut Review) -> Result<(), Status> {
         let is_meant = review.resource_group.is_empty() && review.resource == "pods" && review.subresource == "resize";
         let (Some(pod), Some(old), true) = (&review.object, &review.old, is_meant) else { return Ok(()) };

@@ -73,10 +73,6 @@ fn set(pod: &mut Object, class: &Object) -> Result<(), String> {
 
 #[async_trait]
 impl Plugin for RuntimeClass {
-    fn name(&self) -> &'static str {
-        "RuntimeClass"
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         if !is_meant(review) {
             return Ok(());

@@ -15,7 +15,7 @@ use fairlead_api::object::{Map, Object, Value};
 use fairlead_api::status::Status;
 use tokio::time::timeout;
 
-use super::parts::{annotation, containers, list, map, maps, maps_mut, spec, structure, text};
+use super::parts::{annotation, containers, list, map, spec, structure, text};
 use super::{Operation, Plugin, Review};
 use crate::objects::{Change, Objects};
 use crate::world::{self, World};
@@ -111,10 +111,6 @@ fn is_meant(review: &Review) -> bool {
 
 #[async_trait]
 impl Plugin for ServiceAccount {
-    fn name(&self) -> &'static str {
-        "ServiceAccount"
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         let Some(pod) = review.created("", "pods").filter(|pod| annotation(pod, MIRROR).is_none()) else {
             return Ok(());
@@ -147,14 +143,14 @@ impl Plugin for ServiceAccount {
 
 /// Mounts the token into all containers that have nothing at its place.
 fn mount(spec: &mut Map, new_name: impl FnOnce() -> String) {
-    let known = maps(spec, "volumes").map(|volume| text(volume, "name")).find(|name| name.starts_with(VOLUME));
+    let known = spec.maps("volumes").map(|volume| text(volume, "name")).find(|name| name.starts_with(VOLUME));
     let known = known.map(str::to_owned);
     let has_volume = known.is_some();
     let name = known.unwrap_or_else(new_name);
     let mut is_needed = false;
     for field in ["initContainers", "containers"] {
-        for container in maps_mut(spec, field) {
-            if !maps(container, "volumeMounts").any(|mount| text(mount, "mountPath") == MOUNT_PATH) {
+        for container in spec.maps_mut(field) {
+            if !container.maps("volumeMounts").any(|mount| text(mount, "mountPath") == MOUNT_PATH) {
                 let place =
                     [("name", name.as_str().into()), ("readOnly", true.into()), ("mountPath", MOUNT_PATH.into())];
                 list(container, "volumeMounts").push(structure(place));
@@ -183,11 +179,11 @@ fn projected() -> Value {
 
 /// Secrets that an environment names, and how messages call the place.
 fn environment(container: &Map) -> impl Iterator<Item = (String, &str)> {
-    let single = maps(container, "env").filter_map(|variable| {
+    let single = container.maps("env").filter_map(|variable| {
         let secret = variable.map("valueFrom")?.map("secretKeyRef")?;
         Some((format!("envVar {}", text(variable, "name")), text(secret, "name")))
     });
-    let whole = maps(container, "envFrom").filter_map(|source| source.map("secretRef"));
+    let whole = container.maps("envFrom").filter_map(|source| source.map("secretRef"));
     single.chain(whole.map(|secret| ("envFrom".to_owned(), text(secret, "name"))))
 }
 
@@ -198,7 +194,7 @@ pub(super) fn names_secrets(spec: &Map) -> bool {
         volume.map("secret").is_some()
             || volume
                 .map("projected")
-                .is_some_and(|all| maps(all, "sources").any(|source| source.map("secret").is_some()))
+                .is_some_and(|all| all.maps("sources").any(|source| source.map("secret").is_some()))
             || volume
                 .iter()
                 .filter_map(|(_, source)| source.as_map())
@@ -206,12 +202,12 @@ pub(super) fn names_secrets(spec: &Map) -> bool {
     };
     !spec.list("imagePullSecrets").is_empty()
         || containers(spec).any(|container| environment(container).next().is_some())
-        || maps(spec, "volumes").any(in_volume)
+        || spec.maps("volumes").any(in_volume)
 }
 
 /// Pods that show what a kubelet runs on its own get nothing from the cluster.
 fn mirrored(spec: &Map) -> Result<(), &'static str> {
-    let projections = || maps(spec, "volumes").flat_map(|volume| maps(map(volume, "projected"), "sources"));
+    let projections = || spec.maps("volumes").flat_map(|volume| map(volume, "projected").maps("sources"));
     match () {
         () if !text(spec, "serviceAccountName").is_empty() => Err("a mirror pod may not reference service accounts"),
         () if names_secrets(spec) => Err("a mirror pod may not reference secrets"),
@@ -224,7 +220,7 @@ fn mirrored(spec: &Map) -> Result<(), &'static str> {
 
 /// Whether an account that is strict about it names all secrets that a pod uses.
 fn may_refer(account: &Object, spec: &Map, subresource: &str) -> Result<(), String> {
-    let knows = |field: &str, name: &str| maps(&account.fields, field).any(|secret| text(secret, "name") == name);
+    let knows = |field: &str, name: &str| account.fields.maps(field).any(|secret| text(secret, "name") == name);
     let refused = |what: String, secret: &str| {
         let account = account.name();
         format!(
@@ -236,7 +232,7 @@ fn may_refer(account: &Object, spec: &Map, subresource: &str) -> Result<(), Stri
         _ => &[("initContainers", "init container"), ("containers", "container")],
     };
     if subresource.is_empty() {
-        for secret in maps(spec, "volumes").filter_map(|volume| volume.map("secret")) {
+        for secret in spec.maps("volumes").filter_map(|volume| volume.map("secret")) {
             let name = text(secret, "secretName");
             if !knows("secrets", name) {
                 return Err(refused("volume with".to_owned(), name));
@@ -244,13 +240,13 @@ fn may_refer(account: &Object, spec: &Map, subresource: &str) -> Result<(), Stri
         }
     }
     for (field, kind) in kinds {
-        for container in maps(spec, field) {
+        for container in spec.maps(field) {
             if let Some((place, secret)) = environment(container).find(|(_, secret)| !knows("secrets", secret)) {
                 return Err(refused(format!("{kind} {} with {place} referencing", text(container, "name")), secret));
             }
         }
     }
-    let mut pulls = maps(spec, "imagePullSecrets").map(|secret| text(secret, "name")).enumerate();
+    let mut pulls = spec.maps("imagePullSecrets").map(|secret| text(secret, "name")).enumerate();
     match pulls.find(|(_, name)| subresource.is_empty() && !knows("imagePullSecrets", name)) {
         None => Ok(()),
         Some((at, name)) => Err(format!(

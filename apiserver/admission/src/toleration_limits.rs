@@ -12,7 +12,7 @@ use fairlead_kinds::pod_class;
 use serde::Deserialize;
 
 use super::matching::namespace;
-use super::parts::{annotation, maps, spec};
+use super::parts::{annotation, spec};
 use super::tolerations::{covers, merged};
 use super::{Operation, Plugin, Review};
 use crate::objects::Objects;
@@ -71,10 +71,6 @@ impl PodTolerationRestriction {
 
 #[async_trait]
 impl Plugin for PodTolerationRestriction {
-    fn name(&self) -> &'static str {
-        "PodTolerationRestriction"
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         if !PodTolerationRestriction::is_meant(review) {
             return Ok(());
@@ -108,7 +104,7 @@ impl Plugin for PodTolerationRestriction {
         };
         let is_allowed =
             |toleration: &Map| allowed.iter().filter_map(Value::as_map).any(|each| covers(each, toleration));
-        match allowed.is_empty() || maps(spec(pod), "tolerations").all(is_allowed) {
+        match allowed.is_empty() || spec(pod).maps("tolerations").all(is_allowed) {
             true => Ok(()),
             false => Err(Status::unknown(format!(
                 "pod tolerations (possibly merged with namespace default tolerations) conflict with its {whose} whitelist"

@@ -11,7 +11,7 @@ use fairlead_api::object::{Map, Value};
 use fairlead_api::status::Status;
 use fairlead_kinds::check::resources::is_extended;
 
-use super::parts::{list, map, maps, text};
+use super::parts::{list, map, text};
 use super::{Operation, Plugin, Review};
 
 /// The taint of nodes that are not ready.
@@ -36,17 +36,13 @@ pub(super) struct DefaultTolerationSeconds {
 
 #[async_trait]
 impl Plugin for DefaultTolerationSeconds {
-    fn name(&self) -> &'static str {
-        "DefaultTolerationSeconds"
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         let Some(spec) = pod(review) else { return Ok(()) };
         for (key, seconds) in [(NOT_READY, self.not_ready), (UNREACHABLE, self.unreachable)] {
             let covers = |each: &Map| {
                 ["", key].contains(&text(each, "key")) && ["", "NoExecute"].contains(&text(each, "effect"))
             };
-            if !maps(spec, "tolerations").any(covers) {
+            if !spec.maps("tolerations").any(covers) {
                 let mut added = toleration(key, "NoExecute");
                 added.insert("tolerationSeconds", seconds);
                 list(spec, "tolerations").push(Value::Map(added));
@@ -62,13 +58,9 @@ pub(super) struct ExtendedResourceToleration;
 
 #[async_trait]
 impl Plugin for ExtendedResourceToleration {
-    fn name(&self) -> &'static str {
-        "ExtendedResourceToleration"
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         let Some(spec) = pod(review) else { return Ok(()) };
-        let containers = ["containers", "initContainers"].into_iter().flat_map(|field| maps(spec, field));
+        let containers = ["containers", "initContainers"].into_iter().flat_map(|field| spec.maps(field));
         let asked = containers.flat_map(|container| map(map(container, "resources"), "requests").iter());
         let devices: BTreeSet<String> =
             asked.map(|(name, _)| name).filter(|name| is_extended(name)).map(str::to_owned).collect();
@@ -77,7 +69,7 @@ impl Plugin for ExtendedResourceToleration {
             let is_same = |each: &Map| {
                 ["key", "operator", "effect", "value"].iter().all(|field| text(each, field) == text(&added, field))
             };
-            if !maps(spec, "tolerations").any(is_same) {
+            if !spec.maps("tolerations").any(is_same) {
                 list(spec, "tolerations").push(Value::Map(added));
             }
         }

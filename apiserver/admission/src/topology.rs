@@ -32,10 +32,6 @@ fn node<'o>(object: &'o Object, subresource: &str) -> &'o str {
 
 #[async_trait]
 impl Plugin for PodTopologyLabels {
-    fn name(&self) -> &'static str {
-        "PodTopologyLabels"
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         let is_meant =
             review.operation == Operation::Create && review.resource_group.is_empty() && review.resource == "pods";

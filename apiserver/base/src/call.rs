@@ -6,10 +6,11 @@
 //! Does not: write headers (`filters::warnings`) or events (`filters::audit`).
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_api::time;
+use fairlead_sync::Mutex;
 use tokio::time::Instant;
 
 use crate::peer::Peer;
@@ -59,13 +60,9 @@ impl Call {
         Call { id, received: Real.now(), started: Instant::now(), peer, notes }
     }
 
-    fn notes(&self) -> MutexGuard<'_, Notes> {
-        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Tells the client something though its request goes through. Twice the same is once.
     pub fn warn(&self, text: impl Into<String>) {
-        let (text, mut notes) = (text.into(), self.notes());
+        let (text, mut notes) = (text.into(), self.notes.lock());
         if !text.is_empty() && notes.warnings.len() < WARNINGS_MAX && !notes.warnings.contains(&text) {
             notes.warnings.push(text);
         }
@@ -73,12 +70,12 @@ impl Call {
 
     /// The warnings so far, which are thereby taken.
     pub fn take_warnings(&self) -> Vec<String> {
-        std::mem::take(&mut self.notes().warnings)
+        std::mem::take(&mut self.notes.lock().warnings)
     }
 
     /// Tells the audit log something; the first value of a key stays.
     pub fn annotate(&self, key: impl Into<String>, value: impl Into<String>) {
-        let (key, mut notes) = (key.into(), self.notes());
+        let (key, mut notes) = (key.into(), self.notes.lock());
         if !notes.annotations.iter().any(|(each, _)| *each == key) {
             notes.annotations.push((key, value.into()));
         }
@@ -86,24 +83,24 @@ impl Call {
 
     /// The annotations so far, sorted by key.
     pub fn annotations(&self) -> Vec<(String, String)> {
-        let mut all = self.notes().annotations.clone();
+        let mut all = self.notes.lock().annotations.clone();
         all.sort();
         all
     }
 
     /// Time that the request spent in a queue of ours, and waiting for webhooks.
     pub fn waited(&self) -> Duration {
-        self.notes().waited
+        self.notes.lock().waited
     }
 
     /// Says that it has waited that much longer.
     pub fn add_waited(&self, waited: Duration) {
-        self.notes().waited += waited;
+        self.notes.lock().waited += waited;
     }
 
     /// Runs this when the answer is out, or is known never to be.
     pub fn at_end(&self, run: impl FnOnce(End) + Send + 'static) {
-        let mut notes = self.notes();
+        let mut notes = self.notes.lock();
         match notes.end {
             None => notes.at_end.push(Box::new(run)),
             Some(end) => {
@@ -116,7 +113,7 @@ impl Call {
     /// The end; told to all in the reverse order of their asking. A second one is none.
     pub fn end(&self, end: End) {
         let told = {
-            let mut notes = self.notes();
+            let mut notes = self.notes.lock();
             if notes.end.is_some() {
                 return;
             }

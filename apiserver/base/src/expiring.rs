@@ -4,9 +4,9 @@
 //! everything is forgotten. Keys are digests, so that no token lies in memory for its sake.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use fairlead_sync::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
@@ -42,18 +42,18 @@ impl<V: Clone> Expiring<V> {
 
     /// The value, unless it has expired.
     pub fn get(&self, key: &Key) -> Option<V> {
-        let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.entries.lock();
         entries.get(key).filter(|(end, _)| Instant::now() < *end).map(|(_, value)| value.clone())
     }
 
     /// Forgets all entries.
     pub fn clear(&self) {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.entries.lock().clear();
     }
 
     /// Stores a value that expires after `lives`.
     pub fn put(&self, key: Key, value: V, lives: Duration) {
-        let (now, mut entries) = (Instant::now(), self.entries.lock().unwrap_or_else(PoisonError::into_inner));
+        let (now, mut entries) = (Instant::now(), self.entries.lock());
         // Also before the map grows, so that its size follows the live entries.
         if entries.len() >= self.entries_max.min(entries.capacity()) {
             entries.retain(|_, (end, _)| now < *end);
@@ -93,7 +93,7 @@ mod tests {
             cache.put(Key::of([number.to_string()]), number, second);
             tokio::time::advance(second).await;
         }
-        assert!(cache.entries.lock().unwrap().len() < 10);
+        assert!(cache.entries.lock().len() < 10);
     }
 
     #[test]

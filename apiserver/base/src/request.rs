@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use fairlead_api::gvk::Name;
 use fairlead_api::selector::{Fields, Labels};
+use fairlead_api::text::percent_decode;
 use fairlead_api::user::User;
 use http::Method;
 
@@ -65,15 +66,7 @@ pub enum BadUrl {
 /// A path without its escapes, as in `system%3Anode`; `None` for a `%` that no byte follows. What is no UTF-8 becomes a letter that no
 /// name has.
 fn unescaped(path: &str) -> Option<String> {
-    let mut parts = path.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let (digits, rest) = part.split_at_checked(2)?;
-        let are_digits = digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-        bytes.push(u8::from_str_radix(digits, 16).ok().filter(|_| are_digits)?);
-        bytes.extend(rest.as_bytes());
-    }
-    Some(String::from_utf8_lossy(&bytes).into_owned())
+    Some(String::from_utf8_lossy(&percent_decode(path)?).into_owned())
 }
 
 /// The first value of a query parameter, decoded.

@@ -49,7 +49,7 @@ pub fn is_of(slice: &Object, service: &str) -> bool {
 
 /// The name of the port that a Service has under this number.
 pub fn port_name(service: &Object, port: u16) -> Option<String> {
-    let ports = service.fields.map("spec")?.list("ports").iter().filter_map(Value::as_map);
+    let ports = service.fields.map("spec")?.maps("ports");
     let mut found = ports.filter(|each| each.get("port").and_then(Value::as_int) == Some(i64::from(port)));
     found.next().map(|port| port.text("name").unwrap_or_default().to_owned())
 }
@@ -73,7 +73,7 @@ pub struct Slice {
 
 impl Slice {
     fn read(slice: &Object) -> Slice {
-        let maps = |name: &str| slice.fields.list(name).iter().filter_map(Value::as_map);
+        let maps = |name: &str| slice.fields.maps(name);
         let port = |port: &Map| {
             let number = u16::try_from(port.get("port")?.as_int()?).ok()?;
             Some((port.text("name")?.to_owned(), number))

@@ -174,7 +174,7 @@ fn bytes_max(schema: &Map) -> Option<u64> {
 
 fn string(schema: &Map) -> Shape {
     let longest = || {
-        let words = schema.get("enum").and_then(Value::as_list).unwrap_or_default();
+        let words = schema.list("enum");
         words.iter().filter_map(|word| Some(word_of(word)?.len() as u64)).max()
     };
     match schema.text("format").unwrap_or_default() {
@@ -237,7 +237,7 @@ fn object(schema: &Map, name: &str, is_resource: bool) -> Shape {
             kind: Kind::Map(Box::new(values)),
         };
     }
-    let required = schema.get("required").and_then(Value::as_list).unwrap_or_default();
+    let required = schema.list("required");
     let is_required = |field: &str| required.iter().any(|each| each.as_str() == Some(field));
     let is_resource = is_resource && !declares_own_fields(schema);
     let (mut fields, mut types, mut bytes_min) = (BTreeMap::new(), Vec::new(), 2);

@@ -29,7 +29,7 @@ fn word(words: &'static [&'static str], text: &str) -> &'static str {
 impl Columns {
     /// As a version of a definition has them.
     pub(crate) fn new(version: &Map) -> Columns {
-        let defined = version.get("additionalPrinterColumns").and_then(Value::as_list).unwrap_or_default();
+        let defined = version.list("additionalPrinterColumns");
         let name = table::columns("", "").first().cloned();
         let mut columns = Columns { columns: name.into_iter().collect(), paths: Vec::new() };
         if defined.is_empty() {
@@ -75,12 +75,6 @@ fn created_at() -> String {
     columns.get(1).map(|column| column.description.clone()).unwrap_or_default()
 }
 
-fn as_json(value: &Value) -> String {
-    let mut text = Vec::new();
-    json::encode_value(&mut text, value);
-    String::from_utf8_lossy(&text).into_owned()
-}
-
 fn cell(kind: &str, value: &Value) -> Cell {
     #[expect(clippy::cast_possible_truncation, clippy::cast_precision_loss, reason = "upstream converts so")]
     let shown = match (kind, value) {
@@ -88,7 +82,7 @@ fn cell(kind: &str, value: &Value) -> Cell {
         ("integer", Value::Float(number)) => Value::Int(*number as i64),
         ("number", Value::Int(number)) => Value::Float(*number as f64),
         ("string", Value::String(_)) => value.clone(),
-        ("string", Value::Map(_) | Value::List(_) | Value::Raw(_)) => as_json(value).into(),
+        ("string", Value::Map(_) | Value::List(_) | Value::Raw(_)) => json::to_string(value).into(),
         ("string", Value::Null) => "<no value>".into(),
         ("string", value) => go(value).into(),
         ("date", Value::String(text)) => {

@@ -17,13 +17,6 @@ pub(crate) struct Pair<'v> {
     pub(crate) schema: &'v Schema,
 }
 
-/// A value as text, to be found by.
-pub(crate) fn text(value: &Value) -> Vec<u8> {
-    let mut text = Vec::new();
-    json::encode_value(&mut text, value);
-    text
-}
-
 /// The elements of a list with what they were.
 pub(crate) struct Elements<'v> {
     new: &'v [Value],

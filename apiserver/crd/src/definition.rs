@@ -78,7 +78,7 @@ fn is_storage(version: &Map) -> bool {
 
 /// The name of the version in which a definition's objects are stored.
 pub fn storage_version(definition: &Object) -> Option<String> {
-    let mut versions = definition.fields.map("spec")?.list("versions").iter().filter_map(Value::as_map);
+    let mut versions = definition.fields.map("spec")?.maps("versions");
     Some(versions.find(|version| is_storage(version))?.text("name")?.to_owned())
 }
 

@@ -335,8 +335,7 @@ mod tests {
             (".nothing.at.all", None),
         ] {
             let path_read = JsonPath::new(path).unwrap_or_else(|| panic!("{path}"));
-            let shown =
-                path_read.first_in(&object).map(|value| String::from_utf8(crate::correlate::text(&value)).unwrap());
+            let shown = path_read.first_in(&object).map(|value| fairlead_api::json::to_string(&value));
             assert_eq!(shown.as_deref(), found, "{path}");
         }
         assert!(JsonPath::new(".a[").is_none() && JsonPath::new(".a[x]").is_none());

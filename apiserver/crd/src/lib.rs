@@ -29,7 +29,7 @@ mod validate;
 mod version;
 
 pub use definition::{Definition, Names, is_true, storage_version};
-pub use version::{Scale, Selectable, Version};
+pub use version::{Scaling, Selectable, Version};
 
 #[cfg(test)]
 mod version_test;

@@ -5,10 +5,10 @@
 use std::collections::HashMap;
 
 use fairlead_api::field::{Error, Path};
+use fairlead_api::json;
 use fairlead_api::object::{Map, Value};
 use fairlead_kinds::Errors;
 
-use crate::correlate;
 use crate::schema::{List, Others, Schema};
 
 /// Complains of what is there twice.
@@ -44,7 +44,7 @@ pub(crate) fn judge(path: &Path, value: &Value, schema: &Schema, errors: &mut Er
 fn repeated(all: &[Value]) -> Vec<usize> {
     let mut seen: HashMap<Vec<u8>, usize> = HashMap::with_capacity(all.len());
     let is_second = |value: &Value| {
-        let count = seen.entry(correlate::text(value)).or_default();
+        let count = seen.entry(json::to_vec(value)).or_default();
         *count += 1;
         *count == 2
     };

@@ -177,9 +177,7 @@ fn parse_raw(value: &mut Value) {
 }
 
 fn metadata(path: &str, value: &mut Value, ty: TypeId, drops: bool, unknown: &mut Vec<String>) -> Result<(), String> {
-    let mut text = Vec::new();
-    json::encode_value(&mut text, value);
-    match json::decode(ty, &text, Unknown::Report) {
+    match json::decode(ty, &json::to_vec(value), Unknown::Report) {
         Ok(decoded) => {
             let field = |problem: &String| Some(format!("{path}.{}", problem.split('"').nth(1)?));
             unknown.extend(decoded.problems.iter().filter_map(field));

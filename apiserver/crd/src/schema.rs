@@ -81,8 +81,7 @@ fn says(schema: &Map, name: &str) -> bool {
 }
 
 fn texts(schema: &Map, name: &str) -> Vec<String> {
-    let all = schema.get(name).and_then(Value::as_list).unwrap_or_default();
-    all.iter().filter_map(Value::as_str).map(str::to_owned).collect()
+    schema.texts(name).map(str::to_owned).collect()
 }
 
 impl Schema {
@@ -166,7 +165,7 @@ impl Bounds {
             _ => None,
         };
         let all = |name: &str| {
-            let all = schema.get(name).and_then(Value::as_list).unwrap_or_default();
+            let all = schema.list(name);
             all.iter().filter_map(Value::as_map).map(Schema::new).collect::<Vec<_>>()
         };
         let pattern = schema.text("pattern").filter(|pattern| !pattern.is_empty());
@@ -180,7 +179,7 @@ impl Bounds {
             maximum: number("maximum").map(|bound| (bound, says(schema, "exclusiveMaximum"))),
             multiple_of: number("multipleOf"),
             required: texts(schema, "required"),
-            words: schema.get("enum").and_then(Value::as_list).unwrap_or_default().iter().map(read).collect(),
+            words: schema.list("enum").iter().map(read).collect(),
             all_of: all("allOf"),
             any_of: all("anyOf"),
             one_of: all("oneOf"),

@@ -5,7 +5,7 @@
 use fairlead_api::object::{Map, Object, Value};
 use fairlead_api::selector::label_words;
 use fairlead_api::text::quote;
-use fairlead_kinds::{Context, Errors, Finalizers, Generation, Part, Strategy};
+use fairlead_kinds::{Context, Errors, Finalizers, Generation, Part, Strategy, Writes};
 
 use crate::version::Version;
 
@@ -13,6 +13,10 @@ use crate::version::Version;
 const FINALIZERS: [&str; 3] = ["orphan", "foregroundDeletion", "kubernetes"];
 
 impl Strategy for Version {
+    fn writes(&self) -> Writes {
+        Writes::CONDITIONAL
+    }
+
     fn finalizers(&self) -> Finalizers {
         Finalizers::Any
     }

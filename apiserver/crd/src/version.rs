@@ -22,12 +22,12 @@ const REPLICAS_MAX: i64 = i32::MAX as i64;
 
 /// Where an object keeps what its `scale` subresource shows, as paths of names.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Scale {
+pub struct Scaling {
     /// The replicas that are wanted.
     pub replicas: Vec<String>,
     /// The replicas that there are.
     pub observed: Vec<String>,
-    /// What selects them; empty for none.
+    /// What selects them: text, labels or a `LabelSelector`; empty for none.
     pub selector: Vec<String>,
 }
 
@@ -52,7 +52,7 @@ pub struct Version {
     /// Whether `status` is written on its own.
     pub has_status: bool,
     /// How it is scaled.
-    pub scale: Option<Scale>,
+    pub scale: Option<Scaling>,
     /// Fields by which clients select.
     pub selectable: Vec<Selectable>,
     /// What the definition says of its fields.
@@ -80,12 +80,12 @@ impl Version {
         let name = version.text("name").unwrap_or_default().to_owned();
         let schema = version.get("schema").and_then(|schema| schema.at(&["openAPIV3Schema"])?.as_map());
         let subresources = version.get("subresources").and_then(Value::as_map).unwrap_or(&empty);
-        let scale = subresources.get("scale").and_then(Value::as_map).map(|scale| Scale {
+        let scale = subresources.get("scale").and_then(Value::as_map).map(|scale| Scaling {
             replicas: names(scale.text("specReplicasPath")),
             observed: names(scale.text("statusReplicasPath")),
             selector: names(scale.text("labelSelectorPath")),
         });
-        let selectable = version.get("selectableFields").and_then(Value::as_list).unwrap_or_default();
+        let selectable = version.list("selectableFields");
         let field = |field: &Value| {
             let path = field.at(&["jsonPath"])?.as_str()?;
             Some(Selectable { path: path.to_owned(), names: JsonPath::new(path)?.names()? })

@@ -21,7 +21,6 @@ mod service;
 mod summary;
 mod traces;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub use journal::{Journal, Options, timeline};
@@ -36,10 +35,6 @@ fn micros(duration: Duration) -> u64 {
 /// Microseconds since 1970.
 fn now() -> u64 {
     micros(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Reads `bytes` with every parser of the journal.

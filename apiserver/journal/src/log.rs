@@ -5,13 +5,13 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use fairlead_client::planted::{self, Bug};
 use fairlead_journal::{ENTRIES_MAX, Gap, GapReason, Page, Query};
+use fairlead_sync::Mutex;
 
 use crate::files::Files;
-use crate::lock;
 use crate::segment::{self, Decoded, Draft, Encoder};
 
 const SEGMENT_BYTES_MAX: u64 = 128 << 10;
@@ -90,7 +90,7 @@ impl Log {
     }
 
     pub(crate) fn append(&self, draft: &Draft<'_>) {
-        let state = &mut *lock(&self.state);
+        let state = &mut *self.state.lock();
         let position = state.advance(draft.time);
         state.encoder.append(draft, position, Arc::make_mut(&mut state.active.memory));
         if state.active.memory.len() as u64 >= (self.limits.memory_bytes / 8).min(SEGMENT_BYTES_MAX) {
@@ -121,7 +121,7 @@ impl Log {
         let Some(files) = &self.files else { return Ok(()) };
         let removed: Vec<_> = expired.into_iter().map(|start| files.remove(start)).collect();
         let (pending, position) = {
-            let state = &mut *lock(&self.state);
+            let state = &mut *self.state.lock();
             let has_news = state.active.flushed < state.active.memory.len();
             if has_news || is_last || now > state.position + IDLE_MARK_INTERVAL {
                 state.mark(now);
@@ -143,7 +143,7 @@ impl Log {
 
     /// Returns whether the segment is still in the log.
     fn note_flushed(&self, written: &Segment, file_bytes: u64) -> bool {
-        let state = &mut *lock(&self.state);
+        let state = &mut *self.state.lock();
         let is_full = written.start != state.active.start;
         let mut segments = state.full.iter_mut().chain([&mut state.active]);
         let Some(segment) = segments.rfind(|each| each.start == written.start) else { return false };
@@ -156,7 +156,7 @@ impl Log {
 
     /// Removes the segments that are too old or too many, and returns their starts.
     fn expire(&self, now: u64) -> Vec<u64> {
-        let state = &mut *lock(&self.state);
+        let state = &mut *self.state.lock();
         if !state.active.memory.is_empty() && now.saturating_sub(state.active.start) > self.limits.age_micros / 16 {
             self.rotate(state, now);
         }
@@ -177,7 +177,7 @@ impl Log {
     /// The newest [`ENTRIES_MAX`] matching entries, whatever the query's limit. Blocks, but not while it holds the lock.
     pub(crate) fn read(&self, query: &Query, apiserver: &str) -> Page {
         let segments: Vec<Segment> = {
-            let state = lock(&self.state);
+            let state = self.state.lock();
             state.full.iter().chain([&state.active]).cloned().collect()
         };
         let (mut page, wanted, mut next_start) = (Page::default(), query.positions(), None);

@@ -7,13 +7,14 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_apiserver_base::remote::Remote;
 use fairlead_etcd_client::{BoxError, Client, kv};
 use fairlead_http::Body;
 use fairlead_journal::{Gap, GapReason, PATH, Page, Query};
+use fairlead_sync::Mutex;
 use futures::{StreamExt as _, stream};
 use http::header::HOST;
 use http::{HeaderMap, Request};
@@ -24,7 +25,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::access::Creation;
-use crate::{Journal, lock, micros, now};
+use crate::{Journal, micros, now};
 
 pub(crate) const TOKEN_HEADER: &str = "fairlead-journal-token";
 /// The id of the journal that the caller expects at this address.
@@ -123,7 +124,7 @@ impl Peers {
 
     async fn announce(&self) -> Result<(), BoxError> {
         self.refresh().await?;
-        let (known, now) = (lock(&self.known).clone(), now());
+        let (known, now) = (self.known.lock().clone(), now());
         let chain = fairlead_tls::pem::certificates(&std::fs::read(&self.certificate)?);
         let own = Peer {
             id: self.journal.id.clone(),
@@ -158,7 +159,7 @@ impl Peers {
         let range = timeout_at(requested + STORE_TIMEOUT, self.store.range(kv::prefix(self.prefix.clone()))).await??;
         let mut peers: Vec<Peer> = range.kvs.iter().filter_map(|kv| serde_json::from_slice(&kv.value).ok()).collect();
         peers.sort_by_key(|peer| std::cmp::Reverse(peer.renewed));
-        *lock(&self.known) = peers;
+        *self.known.lock() = peers;
         Ok(refreshed.insert((began, range.header.map_or(0, |header| header.revision.unsigned_abs()))).1)
     }
 
@@ -174,14 +175,14 @@ impl Peers {
         let is_ours = headers.get(ID_HEADER).is_some_and(|id| *id == self.journal.id);
         let Some(token) = headers.get(TOKEN_HEADER).filter(|_| is_ours) else { return false };
         let hash = sha256(token.as_bytes());
-        let is_known = || lock(&self.known).iter().any(|peer| peer.token_sha256 == hash);
+        let is_known = || self.known.lock().iter().any(|peer| peer.token_sha256 == hash);
         is_known() || self.refresh().await.is_ok() && is_known()
     }
 
     /// The merged entries of all other apiservers, with a gap for each that does not respond. Those with such a gap
     /// among the `earlier` ones are not waited for again.
     pub(crate) async fn read(&self, query: &Query, earlier: &[Gap]) -> Page {
-        let (mut merged, known, deadline) = (Page::default(), lock(&self.known).clone(), Instant::now() + READ_TIMEOUT);
+        let (mut merged, known, deadline) = (Page::default(), self.known.lock().clone(), Instant::now() + READ_TIMEOUT);
         let is_silent = |peer: &Peer| {
             earlier.iter().any(|gap| gap.reason == GapReason::Unreachable && gap.apiserver == peer.address.to_string())
         };

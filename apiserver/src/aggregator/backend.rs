@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use fairlead_api::object::{Map, Value};
+use fairlead_api::text::percent_encode;
 use fairlead_api::user::User;
 use fairlead_http::Stream;
 use fairlead_http::client::{Connector, Pool};
@@ -146,17 +147,7 @@ fn identify(headers: &mut HeaderMap, user: &User) {
 
 /// With `%2F` and the like for what cannot stand in a header's name.
 fn escaped(key: &str) -> String {
-    let mut escaped = String::with_capacity(key.len());
-    for byte in key.bytes() {
-        match byte {
-            b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => escaped.push(byte.into()),
-            b'!' | b'#' | b'$' | b'&' | b'\'' | b'*' | b'+' | b'-' | b'.' | b'^' | b'_' | b'`' | b'|' | b'~' => {
-                escaped.push(byte.into());
-            }
-            _ => escaped.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    escaped
+    percent_encode(key, b"!#$&'*+^`|")
 }
 
 /// Connects to wherever the URL says, and has the other end prove that it is the Service.

@@ -16,7 +16,7 @@ mod registration;
 mod told;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -27,6 +27,7 @@ use fairlead_api::gvk::{GroupResource, GroupVersion};
 use fairlead_api::object::{Map, Object};
 use fairlead_api::status::Reason;
 use fairlead_kinds::check::{Cursor, conditions};
+use fairlead_sync::RwLock;
 use http::{Request, Response, StatusCode};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -89,7 +90,7 @@ pub(crate) struct Routes {
 impl Routes {
     /// Who serves a path, if it is not us.
     fn of(&self, path: &str) -> Option<Route> {
-        let others = self.others.read().unwrap_or_else(PoisonError::into_inner);
+        let others = self.others.read();
         if others.is_empty() {
             return None;
         }
@@ -350,7 +351,7 @@ impl Aggregator {
             let route = Route { backend: Arc::clone(&known.backend), is_available: is_available(&known.object) };
             (version_of(&known.object), route)
         });
-        *self.routes.others.write().unwrap_or_else(PoisonError::into_inner) = routes.collect();
+        *self.routes.others.write() = routes.collect();
         let others = self.known.values().map(|known| {
             let number = |name| spec(&known.object).and_then(|spec| spec.get(name)?.as_int()).unwrap_or_default();
             let told = known.told.clone().unwrap_or_default();

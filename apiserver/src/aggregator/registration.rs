@@ -52,7 +52,7 @@ fn managed(service: &Object) -> Option<&str> {
 fn served(definition: &Object) -> BTreeSet<GroupVersion> {
     let Some(spec) = definition.fields.map("spec") else { return BTreeSet::new() };
     let group = spec.text("group").unwrap_or_default();
-    let versions = spec.list("versions").iter().filter_map(Value::as_map);
+    let versions = spec.maps("versions");
     let served = versions.filter(|version| version.get("served") == Some(&Value::Bool(true)));
     let version = |version: &Map| GroupVersion {
         group: group.to_owned().into(),

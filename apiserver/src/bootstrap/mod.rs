@@ -36,7 +36,7 @@ use ensure::{Place, ensure, object, present};
 pub(crate) use flow::{defaults, mandatory};
 pub(crate) use service::first_address;
 pub(crate) use trust::ReloadedCas;
-pub(crate) use trust::{RequestHeader, Trust};
+pub(crate) use trust::Trust;
 
 /// How often what expires is renewed.
 const INTERVAL: Duration = Duration::from_secs(10);

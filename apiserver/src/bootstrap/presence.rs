@@ -139,7 +139,7 @@ impl Presence {
 fn addresses(value: &[u8]) -> Vec<IpAddr> {
     let form = if value.starts_with(b"k8s\0") { Form::Protobuf } else { Form::Json };
     let Ok(entry) = body::decode(value, form, None, Unknown::Ignore) else { return Vec::new() };
-    let subsets = entry.object.fields.get("subsets").and_then(Value::as_list).unwrap_or_default();
+    let subsets = entry.object.fields.list("subsets");
     let listed = subsets.first().and_then(|subset| subset.at(&["addresses"])).and_then(Value::as_list);
     let address = |each: &Value| each.at(&["ip"])?.as_str()?.parse().ok();
     listed.unwrap_or_default().iter().filter_map(address).collect()

@@ -13,6 +13,7 @@ use serde_json::json;
 
 use super::ensure::{Place, ensure, object};
 use crate::authn::certificate::Authorities;
+use crate::config::RequestHeader;
 use crate::objects::Objects;
 
 static CONFIG_MAPS: GroupResource = GroupResource::of("", "configmaps");
@@ -25,25 +26,8 @@ const SLACK: Duration = Duration::from_secs(300);
 pub(crate) struct Trust {
     /// CAs of clients, in PEM; empty for none.
     pub client_ca: String,
-    /// How a front proxy says who asks; `None` if none is trusted.
-    pub request_header: Option<RequestHeader>,
-}
-
-/// A front proxy's ways.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RequestHeader {
-    /// Its CAs, in PEM.
-    pub ca: String,
-    /// Names that its certificate may have; empty for all.
-    pub allowed_names: Vec<String>,
-    /// Headers with the user's name.
-    pub username_headers: Vec<String>,
-    /// Headers with the user's uid.
-    pub uid_headers: Vec<String>,
-    /// Headers with the user's groups.
-    pub group_headers: Vec<String>,
-    /// How headers with the rest begin.
-    pub extra_prefixes: Vec<String>,
+    /// The CAs of a front proxy in PEM, and how it says who asks; `None` if none is trusted.
+    pub request_header: Option<(String, RequestHeader)>,
 }
 
 /// The CAs that authentication uses, whose files may change while the apiserver runs.
@@ -60,8 +44,8 @@ impl ReloadedCas {
         if let Some(authorities) = &self.client {
             trust.client_ca = authorities.pem();
         }
-        if let (Some(header), Some(authorities)) = (&mut trust.request_header, &self.request_header) {
-            header.ca = authorities.pem();
+        if let (Some((ca, _)), Some(authorities)) = (&mut trust.request_header, &self.request_header) {
+            *ca = authorities.pem();
         }
         trust
     }
@@ -83,9 +67,9 @@ fn combined(trust: &Trust, now: Option<&Object>, time: SystemTime) -> Option<Obj
     };
     let certificates = |name: &str, own: &str| bundle(&[old.text(name).unwrap_or_default(), own], time);
     set("client-ca-file", certificates("client-ca-file", &trust.client_ca));
-    let none = RequestHeader::default();
-    let header = trust.request_header.as_ref().unwrap_or(&none);
-    let ca = certificates("requestheader-client-ca-file", &header.ca);
+    let none = Default::default();
+    let (ca, header) = trust.request_header.as_ref().unwrap_or(&none);
+    let ca = certificates("requestheader-client-ca-file", ca);
     if !ca.is_empty() {
         set("requestheader-client-ca-file", ca);
         for (name, own) in [
@@ -144,10 +128,8 @@ mod tests {
     #[test]
     fn apiservers_add_their_own_and_take_nothing_away() {
         let (a, b) = (certificate("a"), certificate("b"));
-        let header = |name: &str, ca: &str| RequestHeader {
-            ca: ca.to_owned(),
-            allowed_names: vec![name.to_owned()],
-            ..RequestHeader::default()
+        let header = |name: &str, ca: &str| {
+            (ca.to_owned(), RequestHeader { allowed_names: vec![name.to_owned()], ..RequestHeader::default() })
         };
         let one = Trust { client_ca: a.clone(), request_header: None };
         let two = Trust { client_ca: b.clone(), request_header: Some(header("proxy", &a)) };

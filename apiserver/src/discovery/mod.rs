@@ -10,7 +10,7 @@ mod others;
 mod served;
 mod version;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use axum::body::Body;
 use fairlead_api::body::{self, Form};
@@ -20,6 +20,7 @@ use fairlead_api::object::Object;
 use fairlead_api::schema::{Registry, Tables};
 use fairlead_api::status::Status;
 use fairlead_api::text::quote;
+use fairlead_sync::Mutex;
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderName, IF_NONE_MATCH, VARY};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use sha2::{Digest, Sha512};
@@ -29,6 +30,7 @@ use documents::Served;
 use crate::endpoints::negotiate::{FORMS, Offer, header, negotiate};
 use crate::endpoints::parameters::Parameters;
 use crate::endpoints::respond;
+use crate::handler::typed_response;
 use crate::openapi;
 
 pub(crate) use others::Other;
@@ -94,7 +96,7 @@ impl Discovery {
 
     fn documents(&self) -> Arc<Documents> {
         let (tables, others) = (self.resources.tables(), self.config.others.now());
-        let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut made = self.made.lock();
         let is_now = |made: &&Arc<Documents>| Arc::ptr_eq(&made.tables, &tables) && Arc::ptr_eq(&made.others, &others);
         if let Some(made) = made.as_ref().filter(is_now) {
             return Arc::clone(made);
@@ -150,9 +152,7 @@ impl Discovery {
 
 /// JSON for people.
 fn plain(json: &[u8]) -> Response<Body> {
-    let mut response = Response::new(Body::from(json::indent(json)));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    response
+    typed_response("application/json", json::indent(json))
 }
 
 /// The form and version in which a client wants all in one document, if it does before anything else.

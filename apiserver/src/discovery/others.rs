@@ -1,9 +1,10 @@
 //! What other servers serve behind this one, as they have told it.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use fairlead_api::gvk::GroupVersion;
 use fairlead_api::object::Value;
+use fairlead_sync::RwLock;
 
 use super::order::Priority;
 
@@ -35,7 +36,7 @@ impl Others {
 
     /// As it is now; the same `Arc` as long as nothing changes.
     pub(crate) fn now(&self) -> Arc<Vec<Other>> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.0.read())
     }
 
     /// Replaces all.
@@ -46,7 +47,7 @@ impl Others {
             others.push(fallback.clone());
         }
         if *self.now() != others {
-            *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(others);
+            *self.0.write() = Arc::new(others);
         }
     }
 }

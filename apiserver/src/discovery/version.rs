@@ -3,6 +3,7 @@
 //! Source: apimachinery `pkg/version/types.go`.
 
 use fairlead_api::text::quote;
+use fairlead_api::version::architecture;
 
 /// The release whose API is served.
 const MAJOR: &str = "1";
@@ -71,15 +72,6 @@ impl Version {
 /// As in `linux/amd64`.
 fn platform() -> String {
     format!("{}/{}", std::env::consts::OS, architecture())
-}
-
-/// As Go calls it.
-fn architecture() -> &'static str {
-    match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    }
 }
 
 #[cfg(test)]

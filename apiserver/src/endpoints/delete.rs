@@ -134,7 +134,7 @@ pub(crate) fn read(map: &Map) -> Result<(Options, bool), Status> {
         }
         (None, None) => None,
     };
-    let dry_run = map.get("dryRun").and_then(Value::as_list).unwrap_or_default();
+    let dry_run = map.list("dryRun");
     let dry_run: Vec<&str> = dry_run.iter().filter_map(Value::as_str).collect();
     dry_run_errors(&dry_run, &mut errors);
     for other in ["propagationPolicy", "orphanDependents", "gracePeriodSeconds", "preconditions"] {

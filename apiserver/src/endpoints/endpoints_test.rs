@@ -438,10 +438,6 @@ impl Places {
 
 #[async_trait]
 impl Plugin for Places {
-    fn name(&self) -> &'static str {
-        "Places"
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         self.note("admit", review);
         Ok(())

@@ -219,8 +219,7 @@ fn json_list(showing: &Showing, list: &List) -> Result<Pieces, Status> {
     if list.continue_token.is_none() {
         metadata.insert("continue", "");
     }
-    let mut tail = Vec::new();
-    json::encode_value(&mut tail, &Value::Map(metadata));
+    let tail = json::to_vec(&Value::Map(metadata));
     let tail = format!("],\"kind\":\"{kind}List\",\"metadata\":{}}}", String::from_utf8_lossy(&tail));
     joined(format!("{{\"apiVersion\":\"{version}\",\"items\":["), list, |object| showing.json(object), None, &tail)
 }

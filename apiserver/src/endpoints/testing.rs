@@ -59,7 +59,8 @@ impl Server {
 
     /// With reviewers that look at its objects.
     pub(crate) fn reviewed(plugins: impl FnOnce(&Arc<Stores>) -> Vec<Arc<dyn Plugin>>) -> Server {
-        Server::over(Memory::default(), |stores| Gate::new(plugins(stores), None, &metrics::Admission::default()))
+        let named = |stores: &Arc<Stores>| plugins(stores).into_iter().map(|plugin| ("Test", plugin)).collect();
+        Server::over(Memory::default(), |stores| Gate::new(named(stores), None, &metrics::Admission::default()))
     }
 
     /// Another server on the same store, which has seen nothing yet.

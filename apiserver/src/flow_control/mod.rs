@@ -25,12 +25,13 @@ mod width;
 mod window;
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_api::object::Object;
 use fairlead_api::user::User;
 use fairlead_apiserver_base::pacing::HOLD_MAX;
+use fairlead_sync::RwLock;
 use tokio::time::{Instant, timeout};
 
 use crate::metrics;
@@ -114,7 +115,7 @@ impl FlowControl {
     }
 
     fn config(&self) -> Arc<Config> {
-        Arc::clone(&self.config.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.config.read())
     }
 
     /// Replaces the configuration. Levels that stay keep their queues; requests of others end where they are.
@@ -147,7 +148,7 @@ impl FlowControl {
             (schema, counts)
         });
         let config = Arc::new(Config { schemas: counted.collect(), levels });
-        *self.config.write().unwrap_or_else(PoisonError::into_inner) = config;
+        *self.config.write() = config;
         self.rebalance();
     }
 

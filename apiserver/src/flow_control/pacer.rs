@@ -6,9 +6,10 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_sync::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
@@ -79,10 +80,6 @@ impl Pacer {
         Arc::new(Pacer { hasher: RandomState::new(), state: Mutex::new(state) })
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Waits for a permit until the deadline.
     pub(super) async fn acquire(
         self: &Arc<Self>,
@@ -102,7 +99,7 @@ impl Pacer {
         key: u64,
         limits: QueueLimits,
     ) -> Result<(Permit, Option<oneshot::Receiver<()>>), Refused> {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         let queued = state.clients.get(&key).map_or(0, |client| client.queue.len());
         if queued >= limits.client || state.waiting / if queued == 0 { 2 } else { 1 } >= limits.level {
             return Err(Refused::NoRoom("queue-full"));
@@ -130,7 +127,7 @@ impl Pacer {
     }
 
     pub(super) fn is_flooded_by(&self, client: ClientName<'_>) -> bool {
-        let state = self.state();
+        let state = self.state.lock();
         let since = state.clients.get(&self.hasher.hash_one(client)).and_then(|client| client.queued_since);
         state.window.is_cpu_bound() && since.is_some_and(|since| since.elapsed() >= FLOODS_AFTER)
     }
@@ -158,7 +155,7 @@ impl State {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let state = &mut *self.pacer.state();
+        let state = &mut *self.pacer.state.lock();
         if let Some(started) = self.started {
             state.window.record(started.elapsed(), state.executing + state.waiting);
         }

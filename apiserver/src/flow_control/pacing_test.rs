@@ -37,7 +37,7 @@ impl Workloads {
         let level = config.levels.get_mut("workload-low").unwrap();
         level.pacer = Pacer::new(clock);
         level.hall.set_limit(seats, Instant::now());
-        *control.config.write().unwrap() = Arc::new(config);
+        *control.config.write() = Arc::new(config);
         Workloads(control)
     }
 

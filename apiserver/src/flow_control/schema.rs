@@ -56,13 +56,8 @@ struct Paths {
     paths: Vec<String>,
 }
 
-fn maps<'v>(map: &'v Map, name: &str) -> impl Iterator<Item = &'v Map> {
-    map.get(name).and_then(Value::as_list).unwrap_or_default().iter().filter_map(Value::as_map)
-}
-
 fn words(map: &Map, name: &str) -> Vec<String> {
-    let list = map.get(name).and_then(Value::as_list).unwrap_or_default();
-    list.iter().filter_map(|word| word.as_str().map(str::to_owned)).collect()
+    map.texts(name).map(str::to_owned).collect()
 }
 
 fn text(map: &Map, path: &[&str]) -> String {
@@ -86,7 +81,7 @@ impl Schema {
             uid: object.uid().to_owned(),
             level: text(spec, &["priorityLevelConfiguration", "name"]),
             distinguisher,
-            rules: maps(spec, "rules").map(Rule::read).collect(),
+            rules: spec.maps("rules").map(Rule::read).collect(),
         })
     }
 
@@ -114,17 +109,18 @@ impl Schema {
 
 impl Rule {
     fn read(rule: &Map) -> Rule {
-        let resources = maps(rule, "resourceRules").map(|each| Resources {
+        let resources = rule.maps("resourceRules").map(|each| Resources {
             verbs: words(each, "verbs"),
             groups: words(each, "apiGroups"),
             resources: words(each, "resources"),
             namespaces: words(each, "namespaces"),
             has_cluster_scope: each.get("clusterScope").and_then(Value::as_bool).unwrap_or(false),
         });
-        let paths = maps(rule, "nonResourceRules")
+        let paths = rule
+            .maps("nonResourceRules")
             .map(|each| Paths { verbs: words(each, "verbs"), paths: words(each, "nonResourceURLs") });
         Rule {
-            subjects: maps(rule, "subjects").filter_map(Subject::read).collect(),
+            subjects: rule.maps("subjects").filter_map(Subject::read).collect(),
             resources: resources.collect(),
             paths: paths.collect(),
         }

@@ -1,9 +1,10 @@
 //! Where the requests of one level wait and sit: [`Queues`] behind a lock, with those who are to be told.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use fairlead_api::time;
 use fairlead_api::user::User;
+use fairlead_sync::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
@@ -86,12 +87,8 @@ impl Hall {
         Hall(Mutex::new(State { queues: Queues::new(level.response, seats, now), demand: Demand::new(now) }))
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn set(&self, response: Response, now: Instant) {
-        self.state().queues.set(response, now);
+        self.0.lock().queues.set(response, now);
     }
 
     pub(super) fn set_limit(&self, seats: u32, now: Instant) {
@@ -99,17 +96,17 @@ impl Hall {
     }
 
     pub(super) fn close_period(&self, now: Instant) -> (u32, f64) {
-        self.state().demand.close(now)
+        self.0.lock().demand.close(now)
     }
 
     /// Looks at the queues; nobody comes or goes meanwhile.
     pub(super) fn look<R>(&self, see: impl FnOnce(&Queues<Waiter>) -> R) -> R {
-        see(&self.state().queues)
+        see(&self.0.lock().queues)
     }
 
     /// Changes the queues, and starts all that may start then.
     fn change<R>(&self, now: Instant, change: impl FnOnce(&mut Queues<Waiter>) -> R) -> R {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let result = change(&mut state.queues);
         loop {
             let mut gone = Vec::new();

@@ -1,9 +1,10 @@
 //! Requests as they end: all that is counted of one is looked up once, by its labels and its code.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_sync::RwLock;
 use http::StatusCode;
 use prometheus::{Histogram, IntCounter};
 
@@ -52,7 +53,7 @@ impl Served {
     /// Counts one.
     pub(crate) fn count(&self, labels: Labels, code: StatusCode, ended: Ended) {
         let (key, seconds) = ((labels, code), ended.took.as_secs_f64());
-        let known = self.kinds.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
+        let known = self.kinds.read().get(&key).cloned();
         let kind = known.unwrap_or_else(|| self.look_up(&key));
         kind.total.inc();
         kind.seconds.observe(seconds);
@@ -73,7 +74,7 @@ impl Served {
             sli_seconds: labels.dry_run.is_empty().then(|| families.sli_seconds.with_label_values(&about)),
             bytes: reads.then(|| families.response_bytes.with_label_values(&about)),
         });
-        let mut kinds = self.kinds.write().unwrap_or_else(PoisonError::into_inner);
+        let mut kinds = self.kinds.write();
         Arc::clone(kinds.entry((labels.kept(), *code)).or_insert(kind))
     }
 }

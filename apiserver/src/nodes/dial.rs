@@ -2,13 +2,14 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
 use axum::body::Body;
 use fairlead_api::status::Status;
 use fairlead_streams::{Io, upgrade};
+use fairlead_sync::Mutex;
 use fairlead_tls::client::{Identity, Trust, client_config};
 use fairlead_typed::core_v1::Node;
 use http::header::HOST;
@@ -170,7 +171,7 @@ impl Dialer {
     }
 
     fn tls(&self, security: Security) -> Option<Arc<ClientConfig>> {
-        let mut configs = self.configs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut configs = self.configs.lock();
         if configs.read_at.elapsed() >= RELOAD_PERIOD {
             configs.read_at = Instant::now();
             match Configs::read(&self.settings, self.generated.as_ref()) {

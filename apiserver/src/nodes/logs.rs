@@ -9,12 +9,13 @@ use fairlead_api::status::{Details, Reason, Status};
 use fairlead_api::time::{Instant, Precision};
 use fairlead_typed::core_v1::Pod;
 use futures::TryStreamExt as _;
-use http::header::{CONTENT_TYPE, SEC_WEBSOCKET_PROTOCOL};
-use http::{HeaderValue, Request, Response};
+use http::header::SEC_WEBSOCKET_PROTOCOL;
+use http::{Request, Response};
 
 use super::dial::{self, Security, Target};
 use super::{Nodes, container};
 use crate::endpoints::parameters::Parameters;
+use crate::handler::typed_response;
 use crate::websocket::{self, Messages};
 
 const OPTIONS: GroupVersionKind = GroupVersionKind::of("", "v1", "PodLogOptions");
@@ -77,9 +78,7 @@ pub(super) async fn serve(
     if let Some(switching) = switching {
         return Ok(over_websocket(switching, body));
     }
-    let mut response = Response::new(body);
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
-    Ok(response)
+    Ok(typed_response("text/plain", body))
 }
 
 /// Adds the log to an accepted handshake. With the base64 protocol, each message is text and is encoded on its own.

@@ -14,8 +14,7 @@ use fairlead_api::status::Status;
 use fairlead_api::time::{Instant, Precision};
 use fairlead_typed::core_v1::Pod;
 use fairlead_typed::{Kind as _, metadata};
-use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Request, Response};
+use http::{Request, Response};
 use serde_json::{Value, json};
 
 use super::usage::{Stats, Usage};
@@ -24,7 +23,7 @@ use crate::discovery::Other;
 use crate::discovery::order::Priority;
 use crate::endpoints::parameters::Parameters;
 use crate::endpoints::{not_allowed, respond};
-use crate::handler::Handler;
+use crate::handler::{Handler, typed_response};
 use crate::registry::world::{Real, World as _};
 use crate::request::Info;
 
@@ -213,11 +212,7 @@ impl Handler for ResourceMetrics {
         };
         let parameters = Parameters::read(&info.query);
         match self.respond(&info, &parameters).await {
-            Ok(value) => {
-                let mut response = Response::new(Body::from(format!("{value}\n")));
-                response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-                response
-            }
+            Ok(value) => typed_response("application/json", format!("{value}\n")),
             Err(status) => respond::status(request.headers(), &parameters, &status),
         }
     }

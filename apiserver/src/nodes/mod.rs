@@ -20,6 +20,7 @@ use axum::body::Body;
 use fairlead_api::gvk::GroupResource;
 use fairlead_api::object::Object;
 use fairlead_api::status::Status;
+use fairlead_api::text::percent_encode;
 use fairlead_streams::{Io, upgrade};
 use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::Kind as _;
@@ -125,10 +126,7 @@ fn container<'a>(pod: &'a Pod, parameters: &'a Parameters) -> &'a str {
 
 /// Percent-encodes what may not appear in a URL's path.
 fn escape_path(path: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~$&+,:;=@".contains(&byte);
-    path.bytes()
-        .map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
-        .collect()
+    percent_encode(path, b"/$&+,:;=@")
 }
 
 #[cfg(test)]

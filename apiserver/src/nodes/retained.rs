@@ -15,14 +15,13 @@ use fairlead_api::status::Status;
 use fairlead_etcd_client::{self as etcd, kv};
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::Node;
-use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Request, Response, StatusCode};
+use http::{Request, Response, StatusCode};
 
 use super::dial::{self, Target};
 use super::{NODES, Nodes};
 use crate::endpoints::parameters::Parameters;
 use crate::endpoints::respond;
-use crate::handler::Handler;
+use crate::handler::{Handler, typed_response};
 use crate::request::{Info, parameter};
 
 const NAMESPACES: GroupResource = GroupResource::of("", "namespaces");
@@ -88,11 +87,7 @@ impl Handler for RetainedLogs {
         };
         let parameters = Parameters::read(&info.query);
         match self.body(&info, &parameters).await {
-            Ok(body) => {
-                let mut response = Response::new(body);
-                response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-                response
-            }
+            Ok(body) => typed_response("application/json", body),
             Err(status) => respond::status(request.headers(), &parameters, &status),
         }
     }

@@ -1,11 +1,12 @@
 //! The CPU and memory usage of nodes and their pods, read on demand from each kubelet's `/stats/summary` and cached briefly.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::to_bytes;
 use fairlead_api::object::Object;
+use fairlead_sync::Mutex;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::Node;
 use futures::StreamExt as _;
@@ -97,7 +98,7 @@ impl Usage {
     }
 
     fn slots(&self, nodes: &[Arc<Object>]) -> Vec<Arc<Slot>> {
-        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = self.slots.lock();
         let is_fresh = |slot: &Slot| {
             slot.try_lock().is_ok_and(|entry| entry.as_ref().is_some_and(|(at, _)| at.elapsed() < CACHE_TTL))
         };

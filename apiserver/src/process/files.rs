@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use super::{Error, read};
-use crate::bootstrap::{RequestHeader, Trust, first_address};
+use crate::bootstrap::{Trust, first_address};
 use crate::certificates::Folder;
 use crate::config::{Authentication, Config};
 use crate::server::{Pair, TlsOptions};
@@ -58,14 +58,7 @@ impl Files {
         let text = |flag, path: &Path| read(flag, path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
         let request_header = match &config.request_header {
             None => None,
-            Some(header) => Some(RequestHeader {
-                ca: text("requestheader-client-ca-file", &header.client_ca)?,
-                allowed_names: header.allowed_names.clone(),
-                username_headers: header.username_headers.clone(),
-                uid_headers: header.uid_headers.clone(),
-                group_headers: header.group_headers.clone(),
-                extra_prefixes: header.extra_prefixes.clone(),
-            }),
+            Some(header) => Some((text("requestheader-client-ca-file", &header.client_ca)?, header.clone())),
         };
         Ok(Trust { client_ca: text("client-ca-file", &self.client_ca)?, request_header })
     }

@@ -9,15 +9,14 @@ use fairlead_api::user::User;
 use fairlead_apiserver_journal::{Journal, Options, Peers, Service, Tracer, timeline};
 use fairlead_etcd_client::Client;
 use fairlead_task::BoxFuture;
-use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Method, Request, Response};
+use http::{Method, Request, Response};
 
 use super::files::Files;
 use super::tasks::{Tasks, Until};
 use super::{Error, content, read};
 use crate::config::Config;
 use crate::filters::{Chain, Parts, answer};
-use crate::handler::Handler;
+use crate::handler::{Handler, typed_response};
 use crate::registry::Stores;
 
 /// The journal and the tracer, each if it is on.
@@ -82,12 +81,6 @@ fn is_for_journal(request: &Request<Body>) -> bool {
     request.method() == Method::GET && request.uri().path() == fairlead_journal::PATH
 }
 
-fn json(body: Vec<u8>) -> Response<Body> {
-    let mut response = Response::new(Body::from(body));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    response
-}
-
 /// Serves other apiservers, which are no users, and starts a request's timeline.
 #[derive(Debug)]
 struct BeforeFilters {
@@ -105,7 +98,7 @@ impl Handler for BeforeFilters {
         Box::pin(async move {
             let page = service.for_peer(request.headers(), request.uri().query().unwrap_or_default());
             match page.await {
-                Some(page) => json(page),
+                Some(page) => typed_response("application/json", page),
                 None => self.pass(request).await,
             }
         })
@@ -139,7 +132,8 @@ impl Handler for AfterFilters {
             let (head, _) = request.into_parts();
             return Box::pin(async move {
                 let page = service.for_user(&user, &head.headers, head.uri.query().unwrap_or_default());
-                page.await.map_or_else(|status| answer::plain_json(&status), json)
+                page.await
+                    .map_or_else(|status| answer::plain_json(&status), |page| typed_response("application/json", page))
             });
         }
         match self.tracer.as_ref().and_then(|tracer| tracer.sample(&request)) {

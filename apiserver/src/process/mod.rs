@@ -422,11 +422,12 @@ fn gate(
         world: Arc::new(Real),
         metrics: metrics.clone(),
     };
-    let mut plugins: Vec<Arc<dyn admission::Plugin>> = vec![Arc::new(admission::AdminAccess(objects()))];
-    plugins.push(Arc::new(admission::HostOwnership { authorizer: Arc::clone(&authorizer), objects: objects() }));
+    let hosts = admission::HostOwnership { authorizer: Arc::clone(&authorizer), objects: objects() };
+    let mut plugins: Vec<admission::NamedPlugin> =
+        vec![("DRAAdminAccess", Arc::new(admission::AdminAccess(objects()))), ("HostOwnership", Arc::new(hosts))];
     plugins.extend(admission::chain(settings, &reviewing)?);
-    plugins.push(Arc::new(Escalation { authorizer: Arc::clone(&authorizer), objects: objects() }));
-    for plugin in &plugins {
+    plugins.push(("RBACEscalation", Arc::new(Escalation { authorizer: Arc::clone(&authorizer), objects: objects() })));
+    for (_, plugin) in &plugins {
         let plugin = Arc::clone(plugin);
         tasks.add(Until::Drained, |end| async move { plugin.follow(&end).await });
     }

@@ -36,7 +36,7 @@ async fn cluster() -> Cluster {
             world: Arc::new(Real),
             metrics: metrics::Admission::default(),
         };
-        plugins = chain(&settings, &parts).unwrap();
+        plugins = chain(&settings, &parts).unwrap().into_iter().map(|(_, plugin)| plugin).collect();
         plugins.clone()
     });
     for plugin in plugins {

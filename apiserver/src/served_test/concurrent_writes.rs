@@ -18,10 +18,6 @@ struct Slow;
 
 #[async_trait]
 impl Plugin for Slow {
-    fn name(&self) -> &'static str {
-        "Slow"
-    }
-
     async fn validate(&self, _: &mut Review) -> Result<(), Status> {
         tokio::time::sleep(Duration::from_millis(10)).await;
         Ok(())

@@ -34,10 +34,6 @@ struct Slow;
 
 #[async_trait]
 impl Plugin for Slow {
-    fn name(&self) -> &'static str {
-        "Slow"
-    }
-
     async fn admit(&self, _: &mut Review) -> Result<(), Status> {
         tokio::time::sleep(Duration::from_secs(60)).await;
         Err(Status::bad_request("denied"))

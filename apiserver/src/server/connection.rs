@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -10,6 +10,7 @@ use fairlead_http::server::{self, Server};
 use fairlead_http::{Stream, tls};
 use fairlead_proto::gather::Gather;
 use fairlead_stall::Stall;
+use fairlead_sync::Mutex;
 use fairlead_task::SpawnBoxed as _;
 use http::header::CONNECTION;
 use http::{HeaderValue, Request, Response, Version};
@@ -188,7 +189,7 @@ impl Serving {
                 let (request, unread) = unread::lend(request);
                 let mut response = handler.serve(request).await;
                 if let Some(socket) = upgrade.and_then(|upgrade| Socket::take(&mut response, upgrade)) {
-                    *opened.lock().unwrap_or_else(PoisonError::into_inner) = Some(socket);
+                    *opened.lock() = Some(socket);
                 } else if let Some(unread) = unread
                     && !unread.finish().await
                 {
@@ -222,7 +223,7 @@ impl Serving {
             tracing::debug!("remote-addr" = %address, error, "connection ended");
             return;
         }
-        let socket = socket.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let socket = socket.lock().take();
         if let Some(socket) = socket
             && let Err(error) = socket.tell().await
         {

@@ -2,9 +2,10 @@
 //!
 //! hyper cannot tell: its timers start only once the first bytes have shown the protocol, and it has none for idle HTTP/2.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use fairlead_sync::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// The requests of one connection; cheap to clone.
@@ -29,7 +30,7 @@ impl Activity {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn begin(&self) -> InFlight {

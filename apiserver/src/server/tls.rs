@@ -10,9 +10,10 @@ mod suites;
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_sync::Mutex;
 use fairlead_tls::{ClientVerifier, PrivateKey, Roots, pem};
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
@@ -138,7 +139,7 @@ impl Tls {
 
     /// As the files are now, or were when they were last good.
     pub(super) fn current(&self) -> Arc<ServerConfig> {
-        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loaded = self.loaded.lock();
         if loaded.looked.elapsed() >= LOOK_INTERVAL {
             loaded.looked = Instant::now();
             let stamps = stamps(&self.options);

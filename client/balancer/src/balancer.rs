@@ -7,9 +7,9 @@
 use std::io;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use fairlead_sync::Mutex;
 use fairlead_task::SpawnBoxed as _;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
@@ -53,7 +53,13 @@ impl Balancer {
     /// Begins with the first of `servers`, which are `HOST:PORT`.
     pub fn new(servers: Vec<String>) -> Balancer {
         let current = watch::Sender::new(servers.first().cloned().unwrap_or_default());
-        Balancer { current, servers: servers.into(), prober: Prober::default(), is_cut_off: false.into(), learns: true }
+        Balancer {
+            current,
+            servers: Mutex::new(servers),
+            prober: Prober::default(),
+            is_cut_off: false.into(),
+            learns: true,
+        }
     }
 
     /// Like [`Balancer::new`], but only [`Balancer::reset`] changes its servers.
@@ -61,13 +67,9 @@ impl Balancer {
         Balancer { learns: false, ..Balancer::new(servers) }
     }
 
-    fn known(&self) -> MutexGuard<'_, Vec<String>> {
-        self.servers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The known servers, the current one first.
     pub fn servers(&self) -> Vec<String> {
-        let (current, mut servers) = (self.current.borrow().clone(), self.known().clone());
+        let (current, mut servers) = (self.current.borrow().clone(), self.servers.lock().clone());
         servers.retain(|server| *server != current);
         servers.insert(0, current);
         servers.truncate(SERVERS_MAX);
@@ -157,7 +159,7 @@ impl Balancer {
         if !self.learns {
             return;
         }
-        let mut servers = self.known();
+        let mut servers = self.servers.lock();
         servers.retain(|server| !listed.contains(server));
         listed.append(&mut servers);
         listed.truncate(SERVERS_MAX);
@@ -170,7 +172,7 @@ impl Balancer {
         if let Some(first) = servers.first().filter(|_| !servers.contains(&current)) {
             replace(&self.current, &current, first);
         }
-        *self.known() = servers;
+        *self.servers.lock() = servers;
     }
 
     /// Never returns.

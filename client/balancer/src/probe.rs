@@ -1,11 +1,11 @@
 //! The health check of one apiserver. It is a read that goes through the server's store, and that lists the other servers.
 
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use fairlead_client::rest::{self, Client};
 use fairlead_client::typed::Api;
 use fairlead_errors::chain;
+use fairlead_sync::Mutex;
 use fairlead_typed::core_v1::Endpoints;
 
 /// A name that only the certificates of apiservers have. Checking for it lets any address of a server work.
@@ -44,21 +44,17 @@ pub(crate) struct Prober {
 }
 
 impl Prober {
-    fn last(&self) -> MutexGuard<'_, Option<(String, Client)>> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn reconnect(&self) {
-        self.last().take();
+        self.last.lock().take();
     }
 
     /// The servers that `server` lists, if it is healthy.
     pub(crate) async fn probe(&self, server: String, connect: Connect<'_>) -> Result<Vec<String>, Fault> {
-        let known = self.last().take_if(|(last, _)| *last == server);
+        let known = self.last.lock().take_if(|(last, _)| *last == server);
         let client = known.map_or_else(|| connect(&server), |(_, client)| Ok(client)).map_err(Fault::Down)?;
         match list_servers(&client).await {
             Ok(servers) => {
-                *self.last() = Some((server, client));
+                *self.last.lock() = Some((server, client));
                 Ok(servers.iter().map(ToString::to_string).collect())
             }
             Err(error) if error.status().is_some_and(|status| [401, 403].contains(&status.code)) => {

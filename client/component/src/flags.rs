@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use fairlead_client::rest;
 use fairlead_gocompat::flag::{self, Args, Syntax};
 use thiserror::Error;
 
@@ -120,6 +121,14 @@ impl Common {
         }
     }
 
+    /// The API server that the flags name, and the credentials for it.
+    ///
+    /// # Errors
+    /// When the kubeconfig cannot be used.
+    pub fn api(&self) -> Result<rest::Config, crate::Error> {
+        Ok(rest::Config::of_component(self.kubeconfig.as_deref(), self.master.as_deref())?)
+    }
+
     /// Applies a flag. `Ok(false)` when it is not a common one.
     ///
     /// # Errors
@@ -174,6 +183,11 @@ impl Common {
         notices.extend(self.limits.notices());
         notices
     }
+}
+
+/// Whether a list of names, separated by white space, has this one.
+pub fn has(names: &str, name: &str) -> bool {
+    names.split_ascii_whitespace().any(|each| each == name)
 }
 
 /// The notice for a flag that is accepted and ignored.

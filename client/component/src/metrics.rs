@@ -2,11 +2,12 @@
 //!
 //! Source: component-base `metrics/prometheus/{workqueue,restclient}/metrics.go`, client-go `tools/leaderelection/metrics.go`.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::rest::Observer;
 use fairlead_client::workqueue::{Load, Meter};
+use fairlead_sync::Mutex;
 use prometheus::{
     GaugeVec, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGaugeVec, Opts, Registry,
 };
@@ -100,7 +101,7 @@ impl Metrics {
 
     /// Where the load of that queue is to be asked for; replaces what was said before.
     pub fn watch_load(&self, name: &'static str, load: impl Fn() -> Load + Send + Sync + 'static) {
-        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.queues.lock();
         queues.retain(|(each, _)| *each != name);
         queues.push((name, Box::new(load)));
     }
@@ -120,7 +121,7 @@ impl Metrics {
     /// # Errors
     /// When one cannot be written.
     pub fn text(&self) -> Result<String, prometheus::Error> {
-        for (name, load) in self.queues.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+        for (name, load) in self.queues.lock().iter() {
             let load = load();
             self.depth.with_label_values(&[name]).set(i64::try_from(load.waiting).unwrap_or(i64::MAX));
             self.unfinished.with_label_values(&[name]).set(load.unfinished.as_secs_f64());
@@ -131,7 +132,8 @@ impl Metrics {
     }
 }
 
-fn registered<C: prometheus::core::Collector + Clone + 'static>(
+/// Registers a family, and returns it.
+pub fn registered<C: prometheus::core::Collector + Clone + 'static>(
     registry: &Registry,
     family: C,
 ) -> Result<C, prometheus::Error> {

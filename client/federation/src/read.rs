@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fairlead_api::object::Object;
 use fairlead_api::time::Precision;
-use fairlead_client::rest::{Client, Error, ListOptions, Resource};
+use fairlead_client::rest::{Client, Error, ListOptions, Resource, found};
 use fairlead_client::typed::Api;
 use fairlead_typed::coordination_v1::Lease;
 use serde::Serialize;
@@ -78,10 +78,8 @@ fn unless_forbidden<T>(listed: Result<Vec<T>, Error>, notes: &mut Vec<String>) -
 #[fairlead_task::compiled_once]
 pub async fn status(client: &Client, namespace: &str) -> Result<Option<Status>, Error> {
     let (mut options, mut notes) = (ListOptions::default(), Vec::new());
-    let placements = match client.api(&PLACEMENTS).within(namespace).list_all(&options).await {
-        Err(error) if error.is_not_found() => return Ok(None),
-        listed => listed?.items,
-    };
+    let placements = found(client.api(&PLACEMENTS).within(namespace).list_all(&options).await)?;
+    let Some(placements) = placements.map(|list| list.items) else { return Ok(None) };
     let profiles = client.api(&PROFILES).within(NAMESPACE).list_all(&options).await;
     let profiles = unless_forbidden(profiles.map(|list| list.items), &mut notes)?;
     options.selection.fields = format!("metadata.name={MEMBER}");
@@ -97,9 +95,9 @@ pub async fn status(client: &Client, namespace: &str) -> Result<Option<Status>, 
 #[fairlead_task::compiled_once]
 pub async fn object(client: &Client, id: &ObjectId) -> Result<Option<Placed>, Error> {
     // Every user may read discovery. Members have no kind of this group.
-    match client.get_raw(format!("/apis/{GROUP}/v1alpha1"), String::new(), "application/json").await {
-        Err(error) if error.is_not_found() => return Ok(None),
-        found => drop(found?),
+    let served = client.get_raw(format!("/apis/{GROUP}/v1alpha1"), String::new(), "application/json").await;
+    if found(served)?.is_none() {
+        return Ok(None);
     }
     match client.api(&PLACEMENTS).within(id.record_namespace()).get(&id.record_name()).await {
         Err(error) if error.is_not_found() => Ok(Some(Placed { object: id.clone(), ..Placed::default() })),

@@ -1,7 +1,7 @@
 //! The test's view of the API server. Its methods act at once, are not counted as requests, and panic on failure.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use fairlead_api::body::{self, Form};
@@ -9,9 +9,11 @@ use fairlead_api::json::Unknown;
 use fairlead_api::object::Object;
 use fairlead_client::cache::Key;
 use fairlead_client::clock::Clock;
+use fairlead_client::fake::wire::has_words;
 use fairlead_client::rest::{Client, Resource};
 use fairlead_client::typed::resource;
 use fairlead_kinds::Part;
+use fairlead_sync::Mutex;
 use fairlead_typed::core_v1::{Event, Pod, PodCondition};
 use fairlead_typed::meta_v1::DeleteOptions;
 use fairlead_typed::{Instant, Kind, ResourceKind};
@@ -20,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
 
 use crate::crash::Fault;
-use crate::server::{RESOURCES, has_words, is_write};
+use crate::server::{RESOURCES, is_write};
 use crate::store::Store;
 
 /// Where every cluster's clock starts: 2030-01-01T00:00:00Z.
@@ -93,7 +95,7 @@ impl Cluster {
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(crate) fn subscribe(&self) -> watch::Receiver<()> {
@@ -157,7 +159,7 @@ impl Cluster {
 
     /// An object by `name` or `namespace/name`; the namespace is `default` if left out.
     pub fn find<K: ResourceKind>(&self, name: &str) -> Option<K> {
-        self.state().store.get(&resource::<K>(), &key::<K>(name)).ok().map(K::from_object)
+        self.state().store.objects.get(&resource::<K>(), &key::<K>(name)).ok().map(K::from_object)
     }
 
     /// Like [`Cluster::find`], for an object that must exist.
@@ -169,13 +171,13 @@ impl Cluster {
 
     /// All objects of a kind, sorted by key.
     pub fn list<K: ResourceKind>(&self) -> Vec<K> {
-        self.state().store.list(&resource::<K>()).cloned().map(K::from_object).collect()
+        self.state().store.objects.list(&resource::<K>()).cloned().map(K::from_object).collect()
     }
 
     /// Every state that objects of a kind have had, oldest first, with whether it was the object's last.
     pub fn history<K: ResourceKind>(&self) -> Vec<(K, bool)> {
         let state = self.state();
-        let changes = state.store.changes_after(0).iter().filter(|change| change.resource == resource::<K>());
+        let changes = state.store.objects.changes_after(0).iter().filter(|change| change.resource == resource::<K>());
         changes.map(|change| (K::from_object(change.object.clone()), change.is_deletion)).collect()
     }
 

@@ -1,39 +1,32 @@
 //! Serves HTTP/2 over pipes.
 
-use std::collections::HashMap;
-use std::convert::Infallible;
 use std::io;
 use std::sync::{Arc, LazyLock};
 
-use bytes::Bytes;
-use fairlead_api::body::{self, Form};
 use fairlead_api::json::{self, Unknown};
-use fairlead_api::object::{Map, Object, Value};
+use fairlead_api::object::Object;
 use fairlead_api::patch::{self, Strictness};
 use fairlead_api::schema::resources;
 use fairlead_api::status::Status;
 use fairlead_client::cache::Key;
 use fairlead_client::chance::Chance;
+use fairlead_client::fake::wire::{Body, Target, decode, has_words, respond, respond_with_events};
 use fairlead_client::rest::{Client, FENCE_HEADER, Options, Resource};
 use fairlead_http::server::{Handler, Server};
 use fairlead_kinds::Part;
 use fairlead_typed::core_v1::{Binding, Pod, PodCondition};
 use fairlead_typed::meta_v1::DeleteOptions;
 use fairlead_typed::{Kind, Struct as _};
-use futures::StreamExt as _;
 use http::request::Parts;
 use http::{Method, Request, Response};
-use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt as _, Full, StreamBody};
-use hyper::body::{Frame, Incoming};
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::Cluster;
 use crate::crash::Fault;
 use crate::store::Store;
-use crate::watch::{self, Selection};
-
-type Body = UnsyncBoxBody<Bytes, Infallible>;
+use crate::watch;
 
 /// With paused time, a controller that loops without waiting would keep a test running forever.
 const REQUESTS_MAX: usize = 100_000;
@@ -41,48 +34,10 @@ const REQUESTS_MAX: usize = 100_000;
 pub(crate) static RESOURCES: LazyLock<Vec<Resource>> =
     LazyLock::new(|| resources::builtin().iter().map(Resource::from).collect());
 
-/// What a path names.
-struct Target {
-    resource: Resource,
-    key: Key,
-    subresource: String,
-}
-
-fn target(path: &str) -> Option<Target> {
-    let segments: Vec<&str> = path.split('/').skip(1).collect();
-    let (group, version, rest) = match segments.as_slice() {
-        ["api", version, rest @ ..] => ("", *version, rest),
-        ["apis", group, version, rest @ ..] => (*group, *version, rest),
-        _ => return None,
-    };
-    let find = |name: &str| {
-        let is_in_group = |each: &&Resource| each.group_version.group == group && each.group_version.version == version;
-        RESOURCES.iter().filter(is_in_group).find(|each| each.name == name)
-    };
-    let (namespace, rest) = match rest {
-        ["namespaces", namespace, inner @ ..] if inner.first().and_then(|name| find(name)).is_some() => {
-            (*namespace, inner)
-        }
-        rest => ("", rest),
-    };
-    let segment = |at: usize| rest.get(at).copied().unwrap_or_default();
-    Some(Target {
-        resource: find(segment(0))?.clone(),
-        key: Key::new(namespace, segment(1)),
-        subresource: segment(2).into(),
-    })
-}
-
-fn respond(object: &Object) -> Response<Body> {
-    let code = Status::of_object(object).map_or(200, |status| status.code.max(200));
-    let body = Full::new(json::encode(object, None).into()).boxed_unsync();
-    Response::builder().status(code).body(body).expect("a status has a valid code")
-}
-
 impl Cluster {
     /// A client whose process dies when `process` is cancelled.
     pub(crate) fn connect(&self, process: CancellationToken) -> Client {
-        let seed = self.state().store.revision() as u64;
+        let seed = self.state().store.objects.revision() as u64;
         let cluster = self.clone();
         let pipe = move || {
             let (ours, theirs) = tokio::io::duplex(1 << 16);
@@ -139,7 +94,7 @@ impl Cluster {
         if let Some(document) = crate::discovery::document(head.uri.path()) {
             return Ok(respond(&document));
         }
-        let target = target(head.uri.path()).ok_or_else(Status::no_such_resource)?;
+        let target = Target::parse(&head.uri, &RESOURCES)?;
         if target.subresource == "scale" && matches!(head.method.as_str(), "GET" | "PUT") {
             let scale = self.change(|store| crate::discovery::scale(store, &target.resource, &target.key, body));
             return scale.map(|object| respond(&object));
@@ -147,30 +102,15 @@ impl Cluster {
         if head.method != Method::GET {
             return self.change(|store| write(store, &target, head, body)).map(|object| respond(&object));
         }
-        let Target { resource, key, .. } = target;
-        if !key.name().is_empty() {
-            return self.state().store.get(&resource, &key).map(|object| respond(&object));
+        if !target.key.name().is_empty() {
+            return self.state().store.objects.get(&target.resource, &target.key).map(|object| respond(&object));
         }
-        let query = query(head);
-        let selection = Selection::parse(key.namespace(), &query)?;
-        if query.contains_key("watch") {
-            let events = watch::events(self.clone(), resource, selection, &query);
-            return Ok(Response::new(StreamBody::new(events.map(|event| Ok(Frame::data(event)))).boxed_unsync()));
+        let selection = target.selection()?;
+        if target.query.contains_key("watch") {
+            return Ok(respond_with_events(watch::events(self.clone(), selection, &target)));
         }
-        let state = self.state();
-        let items = state.store.list(&resource).filter(|object| selection.matches(object));
-        let fields: Map = [("items", items.map(|object| Value::Map(object.fields.clone())).collect::<Vec<_>>())]
-            .into_iter()
-            .collect();
-        let mut list = Object { kind: resource.group_version.kind(format!("{}List", resource.kind)), fields };
-        list.set_resource_version(&state.store.revision().to_string());
-        Ok(respond(&list))
+        Ok(respond(&selection.list(&self.state().store.objects)))
     }
-}
-
-/// Whether a request line contains all of the space-separated `words`.
-pub(crate) fn has_words(line: &str, words: &str) -> bool {
-    words.split(' ').all(|word| line.contains(word))
 }
 
 /// Whether a request line changes something other than an Event.
@@ -179,11 +119,8 @@ pub(crate) fn is_write(line: &str) -> bool {
 }
 
 fn write(store: &mut Store, target: &Target, head: &Parts, body: &[u8]) -> Result<Object, Status> {
-    let Target { resource, key, subresource } = target;
-    let decoded = || match body::decode(body, Form::Json, Some(&resource.gvk()), Unknown::Ignore) {
-        Ok(body) => Ok(body.object),
-        Err(error) => Err(Status::bad_request(error.to_string())),
-    };
+    let Target { resource, key, subresource, .. } = target;
+    let decoded = || decode(body, Some(&resource.gvk()));
     let part = || match subresource.as_str() {
         "" => Ok(Part::Main),
         "status" => Ok(Part::Status),
@@ -202,7 +139,7 @@ fn write(store: &mut Store, target: &Target, head: &Parts, body: &[u8]) -> Resul
                 patch::Kind::Apply => patch::Kind::Merge,
                 kind => kind,
             };
-            let patched = patch::patch(kind, &store.get(resource, key)?, body, Strictness::Ignore)?;
+            let patched = patch::patch(kind, &store.objects.get(resource, key)?, body, Strictness::Ignore)?;
             store.update(resource, part()?, patched.object)
         }
         ("DELETE", "") => {
@@ -210,7 +147,7 @@ fn write(store: &mut Store, target: &Target, head: &Parts, body: &[u8]) -> Resul
                 json::decode_free(body, Unknown::Ignore).map_err(|error| Status::bad_request(error.to_string()))?;
             let options = DeleteOptions::from_map(&options.fields);
             if key.name().is_empty() {
-                delete_all(store, target, head, options)
+                delete_all(store, target, options)
             } else {
                 store.delete(resource, key, options)
             }
@@ -219,13 +156,8 @@ fn write(store: &mut Store, target: &Target, head: &Parts, body: &[u8]) -> Resul
     }
 }
 
-fn query(head: &Parts) -> HashMap<String, String> {
-    form_urlencoded::parse(head.uri.query().unwrap_or("").as_bytes()).into_owned().collect()
-}
-
-fn delete_all(store: &mut Store, target: &Target, head: &Parts, options: &DeleteOptions) -> Result<Object, Status> {
-    let selection = Selection::parse(target.key.namespace(), &query(head))?;
-    let keys: Vec<Key> = store.list(&target.resource).filter(|object| selection.matches(object)).map(Key::of).collect();
+fn delete_all(store: &mut Store, target: &Target, options: &DeleteOptions) -> Result<Object, Status> {
+    let keys: Vec<Key> = target.selection()?.of(&store.objects).map(Key::of).collect();
     for key in keys {
         store.delete(&target.resource, &key, options)?;
     }
@@ -233,7 +165,7 @@ fn delete_all(store: &mut Store, target: &Target, head: &Parts, options: &Delete
 }
 
 fn bind(store: &mut Store, Target { resource, key, .. }: &Target, binding: &Binding) -> Result<Object, Status> {
-    let mut pod = Pod::from_object(store.get(resource, key)?);
+    let mut pod = Pod::from_object(store.objects.get(resource, key)?);
     if !pod.spec().node_name().is_empty() || pod.is_terminating() || !["", pod.uid()].contains(&binding.uid()) {
         return Err(Status::conflict(
             &resource.group_resource(),

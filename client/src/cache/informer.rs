@@ -5,12 +5,13 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard};
 use std::time::Duration;
 
 use fairlead_api::object::Object;
 use fairlead_api::protobuf::ManagedFields;
+use fairlead_sync::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
@@ -115,10 +116,6 @@ struct Letters {
     ended: bool,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl fmt::Debug for Informer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Informer").field("resource", &self.shared.api.resource().name).finish_non_exhaustive()
@@ -147,7 +144,7 @@ impl Informer {
     /// Follows the server until `shutdown`; then every reader's changes end. A second call returns at once.
     #[fairlead_task::compiled_once]
     pub async fn run(&self, shutdown: CancellationToken) {
-        let Some(mut reflector) = lock(&self.shared.reflector).take() else { return };
+        let Some(mut reflector) = self.shared.reflector.lock().take() else { return };
         loop {
             tokio::select! {
                 biased;
@@ -160,7 +157,7 @@ impl Informer {
                 progress.revision = revision;
             });
         }
-        let mut readers = lock(&self.shared.readers);
+        let mut readers = self.shared.readers.lock();
         readers.ended = true;
         for mailbox in readers.mailboxes.drain(..) {
             mailbox.tell(|letters| letters.ended = true);
@@ -174,11 +171,11 @@ impl Informer {
 
     /// Lets its objects be found by something else too; an index of that name that is there already stays.
     pub fn index(&self, index: Index) {
-        self.shared.write().index(index);
+        self.shared.objects.write().index(index);
     }
 
     pub(crate) fn has_index(&self, name: &str) -> bool {
-        self.shared.read().has_index(name)
+        self.shared.objects.read().has_index(name)
     }
 
     /// The placeholder whose key prints as `key` does, if there is one.
@@ -228,10 +225,10 @@ impl Informer {
 
     fn subscribe(&self, resync: Option<Duration>, wants_every_change: bool) -> Changes {
         let mailbox = Arc::<Mailbox>::default();
-        let mut readers = lock(&self.shared.readers);
+        let mut readers = self.shared.readers.lock();
         mailbox.tell(|letters| {
             letters.wants_every_change = wants_every_change;
-            for (key, object) in self.shared.read().iter() {
+            for (key, object) in self.shared.objects.read().iter() {
                 letters.fifo.put(key, None, object);
             }
             letters.first_state_end = self.is_synced().then(|| letters.fifo.end());
@@ -250,14 +247,6 @@ impl Informer {
 }
 
 impl Shared {
-    fn read(&self) -> std::sync::RwLockReadGuard<'_, Indexer> {
-        self.objects.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, Indexer> {
-        self.objects.write().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn trimmed(&self, mut object: Object) -> Arc<Object> {
         (self.trim)(&mut object);
         object.fields.compact();
@@ -265,7 +254,7 @@ impl Shared {
     }
 
     fn apply(&self, change: Change) {
-        let readers = lock(&self.readers);
+        let readers = self.readers.lock();
         match change {
             Change::Replaced(objects) => {
                 self.replace(&readers, objects);
@@ -278,7 +267,7 @@ impl Shared {
                 let (key, revision) =
                     (Key::of(&object), |object: &Object| object.resource_version().parse::<u64>().ok());
                 // A deletion that arrives late does not remove a newer state.
-                let cached = self.read().get(&key).and_then(|cached| revision(cached));
+                let cached = self.objects.read().get(&key).and_then(|cached| revision(cached));
                 if cached.zip(revision(&object)).is_none_or(|(cached, deleted)| cached <= deleted) {
                     self.remove(&readers, &key, self.trimmed(object));
                 }
@@ -291,13 +280,13 @@ impl Shared {
     fn replace(&self, readers: &Readers, objects: Vec<Object>) {
         // Nothing else changes the objects while `readers` is held, so listers need not wait for the comparison.
         let objects: HashMap<Key, Object> = objects.into_iter().map(|object| (Key::of(&object), object)).collect();
-        let missing: Vec<(Key, Arc<Object>)> = (self.read().iter())
+        let missing: Vec<(Key, Arc<Object>)> = (self.objects.read().iter())
             .filter(|(key, _)| !objects.contains_key(*key))
             .map(|(key, old)| (key.clone(), Arc::clone(old)))
             .collect();
         let mut changed = Vec::new();
         for (key, object) in objects {
-            let (old, new) = (self.read().get(&key).cloned(), self.trimmed(object));
+            let (old, new) = (self.objects.read().get(&key).cloned(), self.trimmed(object));
             // By content: a restored store hands out the same resource versions again, for other states.
             if old.as_ref().is_none_or(|old| old.fields != new.fields) {
                 self.note_placeholder(&new);
@@ -305,7 +294,7 @@ impl Shared {
             }
         }
 
-        let mut cache = self.write();
+        let mut cache = self.objects.write();
         for (key, _) in &missing {
             cache.remove(key);
         }
@@ -331,7 +320,7 @@ impl Shared {
 
     fn put(&self, readers: &Readers, key: Key, object: Arc<Object>) {
         self.note_placeholder(&object);
-        let old = self.write().put(key.clone(), Arc::clone(&object));
+        let old = self.objects.write().put(key.clone(), Arc::clone(&object));
         for mailbox in &readers.mailboxes {
             mailbox.tell(|letters| letters.fifo.put(&key, old.as_ref(), &object));
         }
@@ -339,7 +328,7 @@ impl Shared {
 
     /// `last` is the state in which it ended.
     fn remove(&self, readers: &Readers, key: &Key, last: Arc<Object>) {
-        let Some(old) = self.write().remove(key) else { return };
+        let Some(old) = self.objects.write().remove(key) else { return };
         // Of another life under the same name: the end of the one that we know was missed.
         let last = Some(last).filter(|last| last.uid() == old.uid());
         for mailbox in &readers.mailboxes {
@@ -350,7 +339,7 @@ impl Shared {
 
 impl Mailbox {
     fn tell(&self, letter: impl FnOnce(&mut Letters)) {
-        let mut letters = lock(&self.letters);
+        let mut letters = self.letters.lock();
         letter(&mut letters);
         if letters.wants_every_change {
             letters.protect_from_joining();
@@ -421,7 +410,7 @@ impl Changes {
     pub async fn next(&mut self) -> Option<Delta> {
         loop {
             {
-                let mut letters = lock(&self.mailbox.letters);
+                let mut letters = self.mailbox.letters.lock();
                 let resource = &self.shared.api.resource().name;
                 assert!(!letters.has_overflowed, "a reader of {resource} fell more than {BEHIND_MAX} changes behind");
                 // To ask for the next is to be done with the last.
@@ -453,9 +442,9 @@ impl Changes {
 
     /// Puts every object into the queue again.
     fn repeat(&self) {
-        let _between_changes = lock(&self.shared.readers);
-        let mut letters = lock(&self.mailbox.letters);
-        for (key, object) in self.shared.read().iter() {
+        let _between_changes = self.shared.readers.lock();
+        let mut letters = self.mailbox.letters.lock();
+        for (key, object) in self.shared.objects.read().iter() {
             letters.fifo.put(key, Some(object), object);
         }
     }
@@ -463,7 +452,7 @@ impl Changes {
 
 impl Drop for Changes {
     fn drop(&mut self) {
-        lock(&self.shared.readers).mailboxes.retain(|mailbox| !Arc::ptr_eq(mailbox, &self.mailbox));
+        self.shared.readers.lock().mailboxes.retain(|mailbox| !Arc::ptr_eq(mailbox, &self.mailbox));
     }
 }
 
@@ -585,7 +574,7 @@ mod tests {
             pod.set_resource_version("7");
             pod.fields.map_entry("spec").insert("nodeName", node);
             informer.shared.apply(Change::Replaced(vec![pod.clone()]));
-            assert_eq!(informer.shared.read().get(&Key::of(&pod)).map(|known| &**known), Some(&pod));
+            assert_eq!(informer.shared.objects.read().get(&Key::of(&pod)).map(|known| &**known), Some(&pod));
         }
     }
 
@@ -603,7 +592,7 @@ mod tests {
         informer.shared.apply(Change::Event(Event::Added(pod("new", "352"))));
         for (deleted, remains) in [(pod("old", "351"), true), (pod("new", "352"), false)] {
             informer.shared.apply(Change::Event(Event::Deleted(deleted.clone())));
-            assert_eq!(informer.shared.read().get(&Key::of(&deleted)).is_some(), remains);
+            assert_eq!(informer.shared.objects.read().get(&Key::of(&deleted)).is_some(), remains);
         }
     }
 }

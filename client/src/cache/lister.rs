@@ -1,8 +1,9 @@
 //! Reads what an informer keeps.
 
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::Arc;
 
 use fairlead_api::object::Object;
+use fairlead_sync::RwLock;
 
 use super::indexer::Indexer;
 use super::key::Key;
@@ -20,33 +21,29 @@ impl Lister {
         Lister(objects)
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, Indexer> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The object of that key.
     pub fn get(&self, key: &Key) -> Option<Arc<Object>> {
-        self.read().get(key).cloned()
+        self.0.read().get(key).cloned()
     }
 
     /// All objects, by key.
     pub fn list(&self) -> Vec<Arc<Object>> {
-        self.read().iter().map(|(_, object)| Arc::clone(object)).collect()
+        self.0.read().iter().map(|(_, object)| Arc::clone(object)).collect()
     }
 
     /// Those of a namespace, by name.
     pub fn within(&self, namespace: &str) -> Vec<Arc<Object>> {
-        self.read().within(namespace).cloned().collect()
+        self.0.read().within(namespace).cloned().collect()
     }
 
     /// Those that stand under a value of an index, by key.
     pub fn indexed(&self, index: &str, value: &str) -> Vec<Arc<Object>> {
-        self.read().indexed(index, value).cloned().collect()
+        self.0.read().indexed(index, value).cloned().collect()
     }
 
     /// How many there are.
     pub fn len(&self) -> usize {
-        self.read().iter().len()
+        self.0.read().iter().len()
     }
 
     /// Whether there are none.

@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use fairlead_sync::Mutex;
 use tokio::time::Instant;
 
 use crate::rest::Resource;
@@ -14,10 +15,6 @@ use crate::rest::Resource;
 const NAME: &str = "fairlead_informer_staleness_seconds";
 
 static RUNNING: Mutex<Vec<Weak<Staleness>>> = Mutex::new(Vec::new());
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// One informer's part of the metric. It is reported until it is dropped.
 #[derive(Debug)]
@@ -32,23 +29,23 @@ impl Staleness {
         let labels =
             format!(r#"group="{}",resource="{}""#, escape(&resource.group_version.group), escape(&resource.name));
         let staleness = Arc::new(Staleness { labels, current_at: Mutex::new(Instant::now()) });
-        let mut running = lock(&RUNNING);
+        let mut running = RUNNING.lock();
         running.retain(|each| each.strong_count() > 0);
         running.push(Arc::downgrade(&staleness));
         staleness
     }
 
     pub(super) fn reset(&self) {
-        *lock(&self.current_at) = Instant::now();
+        *self.current_at.lock() = Instant::now();
     }
 }
 
 /// The staleness of this process's informers, in Prometheus's text format. Of several for one resource, the stalest counts.
 pub fn staleness_metric() -> String {
     let mut stalest = BTreeMap::<String, Duration>::new();
-    for informer in lock(&RUNNING).iter().filter_map(Weak::upgrade) {
+    for informer in RUNNING.lock().iter().filter_map(Weak::upgrade) {
         let longest = stalest.entry(informer.labels.clone()).or_default();
-        *longest = lock(&informer.current_at).elapsed().max(*longest);
+        *longest = informer.current_at.lock().elapsed().max(*longest);
     }
     let mut text =
         format!("# HELP {NAME} Seconds since an informer was last known to be current.\n# TYPE {NAME} gauge\n");

@@ -3,6 +3,7 @@
 use fairlead_typed::ResourceKind;
 
 use super::{Error, Writer};
+use crate::rest::found;
 use crate::typed::{Cached, Lister};
 
 /// The objects that `owner` controls, after it has adopted matching orphans and released dependents that no longer match.
@@ -47,10 +48,7 @@ pub async fn claim_with<O: ResourceKind, K: ResourceKind>(
     for stray in strays {
         let mut released = stray.to_mut();
         released.meta_mut().owner_references_mut().retain(|reference| reference.uid() != owner.uid());
-        match writer.patch(&*stray, &released).await {
-            Err(error) if !error.is_not_found() => return Err(error.into()),
-            _ => {}
-        }
+        found(writer.patch(&*stray, &released).await)?;
     }
     orphans.retain(|orphan| !orphan.is_terminating() && matches(orphan));
     if orphans.is_empty() {
@@ -64,11 +62,7 @@ pub async fn claim_with<O: ResourceKind, K: ResourceKind>(
         let mut adopted = prepare(orphan.to_mut());
         adopted.meta_mut().owner_references_mut().retain(|reference| reference.uid() != owner.uid());
         adopted.meta_mut().owner_references_mut().push(owner.controller_reference());
-        match writer.patch(&*orphan, &adopted).await {
-            Ok(adopted) => owned.push(adopted.into()),
-            Err(error) if error.is_not_found() => {}
-            Err(error) => return Err(error.into()),
-        }
+        owned.extend(found(writer.patch(&*orphan, &adopted).await)?.map(Cached::from));
     }
     Ok(owned)
 }

@@ -3,9 +3,10 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use fairlead_api::time::Instant;
+use fairlead_sync::Mutex;
 use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::ResourceKind;
 use tokio_util::sync::CancellationToken;
@@ -130,7 +131,7 @@ impl Context {
 
     /// The shared informer of any resource, started on first use.
     pub fn untyped_informer(&self, resource: &Resource) -> cache::Informer {
-        let mut informers = self.informers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut informers = self.informers.lock();
         let informer = informers.entry(resource.clone()).or_insert_with(|| {
             let api = self.client.api(resource).keeping_unknown();
             self.start(cache::Informer::new(api, InformerOptions::default()), self.shutdown.clone())
@@ -140,7 +141,7 @@ impl Context {
 
     /// The shared informer of a resource, if a controller has started it.
     pub fn started_informer(&self, resource: &Resource) -> Option<cache::Informer> {
-        self.informers.lock().unwrap_or_else(PoisonError::into_inner).get(resource).cloned()
+        self.informers.lock().get(resource).cloned()
     }
 
     /// A running informer of the selected objects in a namespace, or in all if that is empty. It is not shared.

@@ -21,3 +21,6 @@ pub use context::{Context, QueueMetrics};
 pub use error::Error;
 pub use run::{Controller, Next, Reconciler};
 pub use writer::Writer;
+
+/// Runs a controller with its settings until its context shuts down. One that they disable returns at once.
+pub type Start<S> = fn(Context, std::sync::Arc<S>) -> fairlead_task::BoxFuture<'static, Result<(), Error>>;

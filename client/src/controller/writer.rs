@@ -1,9 +1,10 @@
 //! The writes of one reconcile, and the wait until the caches contain them.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_api::object::Object;
+use fairlead_sync::Mutex;
 use fairlead_typed::ResourceKind;
 
 use super::merge_patch;
@@ -191,7 +192,7 @@ impl Writer {
                 restores: *restores,
                 expectation: expectation(),
             });
-            self.pending.lock().unwrap_or_else(PoisonError::into_inner).extend(pending);
+            self.pending.lock().extend(pending);
         };
         let revision_of =
             |written: &Object| Expectation::Revision(written.resource_version().parse().unwrap_or_default());
@@ -287,13 +288,13 @@ impl Writer {
     }
 
     pub(super) fn has_written(&self) -> bool {
-        !self.pending.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+        !self.pending.lock().is_empty()
     }
 
     /// Waits until the caches contain every write.
     #[fairlead_task::compiled_once]
     pub(super) async fn cached(self) {
-        let pending = self.pending.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let pending = self.pending.into_inner();
         for Pending { informer, restores, expectation } in pending {
             let mut changes = informer.progress();
             let cached = |key: &Key, uid: &str| informer.lister().get(key).filter(|object| object.uid() == uid);

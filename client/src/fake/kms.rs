@@ -2,7 +2,7 @@
 //! protects nothing.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -11,12 +11,11 @@ use fairlead_proto::kms::key_management_service_server::{KeyManagementService, K
 use fairlead_proto::kms::{
     DecryptRequest, DecryptResponse, EncryptRequest, EncryptResponse, StatusRequest, StatusResponse,
 };
+use fairlead_sync::Mutex;
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::net::UnixListener;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
-
-use super::lock;
 
 /// Comes back with each key that is to be turned back.
 const ANNOTATION: (&str, &[u8]) = ("version.fake.example.com", b"1");
@@ -43,22 +42,22 @@ impl Plugin {
 
     /// From now on keys are turned with another one; those of before are still known.
     pub fn rotate(&self, key: &str) {
-        lock(&self.0).key = key.to_owned();
+        self.0.lock().key = key.to_owned();
     }
 
     /// What it says of itself; all is well with `ok`.
     pub fn set_health(&self, health: &str) {
-        lock(&self.0).health = health.to_owned();
+        self.0.lock().health = health.to_owned();
     }
 
     /// Whether every call fails.
     pub fn set_broken(&self, is_broken: bool) {
-        lock(&self.0).is_broken = is_broken;
+        self.0.lock().is_broken = is_broken;
     }
 
     /// How often a key was to be turned back.
     pub fn decrypted(&self) -> usize {
-        lock(&self.0).decrypted
+        self.0.lock().decrypted
     }
 
     /// Makes the socket, where whoever connects waits from now on; awaited, it serves there until `end`.
@@ -76,7 +75,7 @@ impl Plugin {
     }
 
     fn works(&self) -> Result<(), Status> {
-        if lock(&self.0).is_broken { Err(Status::internal("it is broken")) } else { Ok(()) }
+        if self.0.lock().is_broken { Err(Status::internal("it is broken")) } else { Ok(()) }
     }
 }
 
@@ -90,21 +89,21 @@ fn turn(text: &[u8], key: &str) -> Bytes {
 impl KeyManagementService for Plugin {
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         self.works()?;
-        let state = lock(&self.0);
+        let state = self.0.lock();
         let (version, healthz, key_id) = ("v2".to_owned(), state.health.clone(), state.key.clone());
         Ok(Response::new(StatusResponse { version, healthz, key_id }))
     }
 
     async fn encrypt(&self, request: Request<EncryptRequest>) -> Result<Response<EncryptResponse>, Status> {
         self.works()?;
-        let key_id = lock(&self.0).key.clone();
+        let key_id = self.0.lock().key.clone();
         let ciphertext = turn(&request.get_ref().plaintext, &key_id);
         let annotations = [(ANNOTATION.0.to_owned(), Bytes::from_static(ANNOTATION.1))].into();
         Ok(Response::new(EncryptResponse { ciphertext, key_id, annotations }))
     }
 
     async fn decrypt(&self, request: Request<DecryptRequest>) -> Result<Response<DecryptResponse>, Status> {
-        lock(&self.0).decrypted += 1;
+        self.0.lock().decrypted += 1;
         self.works()?;
         let request = request.get_ref();
         if request.annotations.get(ANNOTATION.0).map(|value| &**value) != Some(ANNOTATION.1) {

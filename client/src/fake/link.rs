@@ -1,14 +1,15 @@
 //! A way to the fake server, and what can go wrong on it.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_http::server::Handler;
+use fairlead_sync::Mutex;
 use hyper_util::rt::TokioTimer;
 use tokio::io::DuplexStream;
 use tokio_util::sync::CancellationToken;
 
-use super::{Server, lock};
+use super::Server;
 use crate::chance::Chance;
 use crate::rest::{Client, Options};
 
@@ -31,7 +32,7 @@ struct State {
 
 impl std::fmt::Debug for Link {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Link").field("reachable", &lock(&self.state).reachable).finish_non_exhaustive()
+        f.debug_struct("Link").field("reachable", &self.state.lock().reachable).finish_non_exhaustive()
     }
 }
 
@@ -49,7 +50,7 @@ impl Link {
     }
 
     pub(crate) fn connect(&self) -> std::io::Result<DuplexStream> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         if !state.reachable {
             return Err(std::io::ErrorKind::ConnectionRefused.into());
         }
@@ -60,7 +61,7 @@ impl Link {
             let answer = Handler::new(move |request| {
                 let link = link.clone();
                 async move {
-                    let delay = lock(&link.state).delay;
+                    let delay = link.state.lock().delay;
                     Ok::<_, std::convert::Infallible>(link.server.answer(request, delay).await)
                 }
             });
@@ -76,12 +77,12 @@ impl Link {
 
     /// Cuts all its connections.
     pub fn cut(&self) {
-        std::mem::take(&mut lock(&self.state).connections).cancel();
+        std::mem::take(&mut self.state.lock().connections).cancel();
     }
 
     /// Whether connections can be made; cuts those that are, when not.
     pub fn set_reachable(&self, reachable: bool) {
-        lock(&self.state).reachable = reachable;
+        self.state.lock().reachable = reachable;
         if !reachable {
             self.cut();
         }
@@ -90,11 +91,11 @@ impl Link {
     /// Leaves its open connections alone.
     #[cfg(test)]
     pub(crate) fn refuse_new_connections(&self) {
-        lock(&self.state).reachable = false;
+        self.state.lock().reachable = false;
     }
 
     /// Each request takes so long to arrive.
     pub fn set_delay(&self, delay: Duration) {
-        lock(&self.state).delay = delay;
+        self.state.lock().delay = delay;
     }
 }

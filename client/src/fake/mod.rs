@@ -4,17 +4,21 @@
 //! versions, finalizers and deletion as upstream's; lists, watches with bookmarks and streamed states, merge patches, `status` and
 //! `finalize`, and aggregated discovery work. History can be compacted, requests refused, and each client's [`Link`] cut, closed
 //! or slowed down. Everything that was asked for is written down ([`Server::requests`]).
+//! `fairlead-harness` builds its server, which has the real rules of each kind, on the same [`objects`] and [`wire`].
 //! Does not: validate, default, select, or know who asks. Only in tests and with the feature `fake`.
 
 mod handle;
 pub mod kms;
 mod link;
+pub mod objects;
 mod store;
+pub mod wire;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use fairlead_api::object::Object;
 use fairlead_api::status::Status;
+use fairlead_sync::Mutex;
 use tokio::sync::watch;
 
 use crate::cache::Key;
@@ -29,7 +33,7 @@ pub struct Server(Arc<Shared>);
 struct Shared {
     store: Mutex<Store>,
     /// The store's revision: whoever watches waits for it to rise.
-    revision: watch::Sender<u64>,
+    revision: watch::Sender<usize>,
     links: Mutex<Vec<Link>>,
     log: Mutex<Log>,
 }
@@ -43,10 +47,6 @@ struct Log {
     endless: bool,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl std::fmt::Debug for Server {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Server").field("revision", &*self.0.revision.borrow()).finish_non_exhaustive()
@@ -57,14 +57,14 @@ impl Server {
     /// A server of these resources, without objects.
     pub fn new(resources: impl IntoIterator<Item = Resource>) -> Server {
         let store = Store::new(resources.into_iter().collect());
-        let revision = watch::Sender::new(store.revision());
+        let revision = watch::Sender::new(store.objects.revision());
         Server(Arc::new(Shared { store: Mutex::new(store), revision, links: Mutex::default(), log: Mutex::default() }))
     }
 
     /// A way to the server that can be broken.
     pub fn link(&self) -> Link {
         let link = Link::new(self.clone());
-        lock(&self.0.links).push(link.clone());
+        self.0.links.lock().push(link.clone());
         link
     }
 
@@ -75,37 +75,37 @@ impl Server {
 
     /// Cuts all connections, as a restart does.
     pub fn cut(&self) {
-        lock(&self.0.links).iter().for_each(Link::cut);
+        self.0.links.lock().iter().for_each(Link::cut);
     }
 
     /// Whether connections can be made; cuts those that are, when not.
     pub fn set_reachable(&self, reachable: bool) {
-        lock(&self.0.links).iter().for_each(|link| link.set_reachable(reachable));
+        self.0.links.lock().iter().for_each(|link| link.set_reachable(reachable));
     }
 
     /// Answers so to requests whose line holds all these words; `None` ends that.
     pub fn refuse(&self, refused: Option<(&str, Status)>) {
-        lock(&self.0.log).refused = refused.map(|(words, status)| (words.to_owned(), status));
+        self.0.log.lock().refused = refused.map(|(words, status)| (words.to_owned(), status));
     }
 
     /// Leaves out the bookmark behind streamed states, as some servers did.
     pub fn set_endless(&self, endless: bool) {
-        lock(&self.0.log).endless = endless;
+        self.0.log.lock().endless = endless;
     }
 
     /// What was asked for so far and holds all these words, as in `GET /api/v1/pods?limit=500`.
     pub fn requests(&self, words: &str) -> Vec<String> {
-        lock(&self.0.log).requests.iter().filter(|line| has_all(line, words)).cloned().collect()
+        self.0.log.lock().requests.iter().filter(|line| wire::has_words(line, words)).cloned().collect()
     }
 
     /// Removes a resource from discovery, and responds with 404 to new requests for it.
     pub fn stop_serving(&self, resource: &Resource) {
-        lock(&self.0.store).served.retain(|each| each != resource);
+        self.0.store.lock().served.retain(|each| each != resource);
     }
 
     /// Forgets all changes up to now: who has not seen them has to list.
     pub fn compact(&self) {
-        lock(&self.0.store).compact();
+        self.0.store.lock().compact();
     }
 
     /// Puts an object in, or changes the one there is; as a client's write, but for conflicts.
@@ -118,27 +118,23 @@ impl Server {
     /// # Panics
     /// When there is none.
     pub fn delete(&self, resource: &Resource, key: &Key) {
-        self.change(|store| store.delete(resource, key, &store::Deletion::default()).expect("there is such an object"));
+        self.change(|store| store.delete(resource, key, &Default::default()).expect("there is such an object"));
     }
 
     /// An object as it is.
     pub fn get(&self, resource: &Resource, key: &Key) -> Option<Object> {
-        lock(&self.0.store).get(resource, key).cloned()
+        self.0.store.lock().objects.get(resource, key).ok()
     }
 
     /// All objects of a resource.
     pub fn list(&self, resource: &Resource) -> Vec<Object> {
-        lock(&self.0.store).list(resource).cloned().collect()
+        self.0.store.lock().objects.list(resource).cloned().collect()
     }
 
     fn change<T>(&self, how: impl FnOnce(&mut Store) -> T) -> T {
-        let mut store = lock(&self.0.store);
+        let mut store = self.0.store.lock();
         let done = how(&mut store);
-        self.0.revision.send_replace(store.revision());
+        self.0.revision.send_replace(store.objects.revision());
         done
     }
-}
-
-fn has_all(line: &str, words: &str) -> bool {
-    words.split(' ').all(|word| line.contains(word))
 }

@@ -1,11 +1,12 @@
 //! The time in which we lead: kept by renewals, over by our own clock.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use fairlead_api::object::Object;
 use fairlead_errors::chain;
+use fairlead_sync::Mutex;
 use futures::future::BoxFuture;
 use http::HeaderValue;
 use tokio::sync::watch::{Receiver, Sender};
@@ -48,7 +49,7 @@ impl Leadership {
     }
 
     fn leader(&self) -> MutexGuard<'_, Leader> {
-        self.0.leader.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.leader.lock()
     }
 
     pub(super) fn work(&self) -> &Activity {
@@ -116,7 +117,7 @@ impl Permit for Leadership {
     }
 
     fn write_abandoned(&self) {
-        *self.0.abandoned.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.0.abandoned.lock() = Some(Instant::now());
     }
 
     fn requires_fence(&self) -> bool {
@@ -303,7 +304,7 @@ impl Term {
             return Ok(());
         }
         self.leadership.0.given_up.store(true, Ordering::Release);
-        let abandoned = *self.leadership.0.abandoned.lock().unwrap_or_else(PoisonError::into_inner);
+        let abandoned = *self.leadership.0.abandoned.lock();
         if abandoned.is_some_and(|at| at.elapsed() < self.election.lease_duration) {
             tracing::info!(
                 lease = self.election.name,

@@ -5,12 +5,13 @@
 //! built-in kinds count. A forbidden watch counts neither way, because replicas share their rights.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use fairlead_api::gvk::GroupResource;
 use fairlead_api::schema::Schema;
 use fairlead_api::status::Reason;
 use fairlead_stall::Stall;
+use fairlead_sync::Mutex;
 
 use super::{Api, Error};
 
@@ -44,7 +45,7 @@ type Counts = BTreeMap<Outcome, usize>;
 impl Activity {
     /// Replaces the outcome of one watch; `None` is a watch that does not count.
     fn replace(&self, resource: &GroupResource, old: Option<Outcome>, new: Option<Outcome>) {
-        let mut all = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.counts.lock();
         let counts = all.entry(resource.clone()).or_default();
         old.into_iter().for_each(|old| *counts.entry(old).or_default() -= 1);
         new.into_iter().for_each(|new| *counts.entry(new).or_default() += 1);

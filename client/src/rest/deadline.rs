@@ -1,8 +1,8 @@
 //! The time limit of a request, which starts again while a large response keeps arriving.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use fairlead_sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 /// So many bytes count as progress. A server cannot keep a request alive with a trickle.
@@ -20,15 +20,15 @@ impl Deadline {
     }
 
     pub(super) fn at(&self) -> Instant {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner).0 + self.limit
+        self.progress.lock().0 + self.limit
     }
 
     pub(super) fn postpone(&self, by: Duration) {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner).0 += by;
+        self.progress.lock().0 += by;
     }
 
     pub(super) fn received(&self, bytes: usize) {
-        let mut progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut progress = self.progress.lock();
         progress.1 += bytes;
         if progress.1 >= PROGRESS_BYTES {
             *progress = (Instant::now(), 0);

@@ -4,10 +4,10 @@
 //! connection. The slower a server is, the more handshakes it would get.
 
 use std::io;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fairlead_http::Stream;
+use fairlead_sync::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -26,13 +26,9 @@ pub(super) struct Dials {
 }
 
 impl Dials {
-    fn next_at(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.next_at.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Takes the right to dial, or returns when to try again.
     fn try_start(&self) -> Result<(), Instant> {
-        let (mut next_at, now) = (self.next_at(), Instant::now());
+        let (mut next_at, now) = (self.next_at.lock(), Instant::now());
         if let Some(later) = next_at.filter(|at| *at > now) {
             return Err(later);
         }
@@ -58,7 +54,7 @@ impl Dials {
             return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the new connection was closed"));
         }
         let opened = open.await;
-        *self.next_at() = None;
+        *self.next_at.lock() = None;
         self.is_shared.send_replace(matches!(opened, Ok((_, true))));
         opened
     }

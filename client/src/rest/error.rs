@@ -138,3 +138,14 @@ impl Error {
         details.is_some_and(|details| details.causes.iter().any(|cause| cause.reason == reason))
     }
 }
+
+/// Turns a 404 into `None`.
+///
+/// # Errors
+/// Any other error.
+pub fn found<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(error) if error.is_not_found() => Ok(None),
+        result => result.map(Some),
+    }
+}

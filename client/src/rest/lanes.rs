@@ -7,14 +7,15 @@
 //! load balancer may lead a new one to another server. Does not: retry.
 //! Source: client-go `util/net/http.go` (pings), RFC 9113 §6.5.2 (the hundred).
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use fairlead_http::Body;
 use fairlead_http::client::{self, Pool};
 use fairlead_stall::Stall;
+use fairlead_sync::Mutex;
 use http::{Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -101,12 +102,12 @@ impl Lanes {
 
     /// New requests get new connections, and so new certificates; streams that are open go on.
     pub(super) fn renew(&self) {
-        *self.lanes.lock().unwrap_or_else(PoisonError::into_inner) = vec![lane(self.connector.clone())];
+        *self.lanes.lock() = vec![lane(self.connector.clone())];
     }
 
     /// Sends a request that will be answered soon.
     pub(super) async fn send(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>, legacy::Error> {
-        let lane = self.usable(&mut self.lanes.lock().unwrap_or_else(PoisonError::into_inner)[0]);
+        let lane = self.usable(&mut self.lanes.lock()[0]);
         lane.request(request).await
     }
 
@@ -142,7 +143,7 @@ impl Lanes {
     }
 
     fn roomy(&self) -> Lane {
-        let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lanes = self.lanes.lock();
         let roomy = lanes.iter_mut().skip(1).find(|lane| Arc::strong_count(&lane.streams) <= WATCHES_MAX);
         roomy.map(|lane| self.usable(lane)).unwrap_or_else(|| {
             let lane = lane(self.connector.clone());

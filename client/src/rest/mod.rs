@@ -59,7 +59,7 @@ pub use config::{
     Config, ConfigError, Context, Impersonation, Kubeconfig, Login, Plugin, SharedLogin, Source, TokenSource, Tokens,
 };
 pub use connect::Pipe;
-pub use error::{BoxError, Error};
+pub use error::{BoxError, Error, found};
 pub use options::{AsOf, DeleteOptions, ListOptions, Patch, Propagation, Selection, WatchOptions};
 pub use permit::{FENCE_HEADER, FENCE_HOLDER_HEADER, FENCED_MEDIA_TYPE, Permit};
 pub use proxy::Proxy;

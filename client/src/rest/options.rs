@@ -106,8 +106,7 @@ impl Patch {
             Patch::Merge(map) => ("application/merge-patch+json", Value::Map(map.clone())),
             Patch::Strategic(map) => ("application/strategic-merge-patch+json", Value::Map(map.clone())),
         };
-        let mut out = Vec::new();
-        fairlead_api::json::encode_value(&mut out, &value);
+        let out = fairlead_api::json::to_vec(&value);
         (media_type, out)
     }
 }

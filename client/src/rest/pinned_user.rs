@@ -3,10 +3,10 @@
 //! A token or a certificate that is renewed may be another user's. So before new credentials are sent with any request, a
 //! SelfSubjectReview with exactly those must name the first user. The first credentials never depend on the review's success.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use fairlead_sync::Mutex;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Request, StatusCode, Uri};
 use http_body_util::Full;
@@ -50,10 +50,6 @@ impl PinnedUser {
         PinnedUser { certificate, state: Mutex::default() }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Whether a request with these headers may be sent.
     pub(super) async fn check(
         &self,
@@ -66,7 +62,7 @@ impl PinnedUser {
             Some(source) => Some(source.read().await.map_err(unusable)?),
             None => credentials.identity()?.map(|identity| identity.certificate),
         };
-        let (presented, state) = ((headers.get(AUTHORIZATION).cloned(), certificate), self.state().clone());
+        let (presented, state) = ((headers.get(AUTHORIZATION).cloned(), certificate), self.state.lock().clone());
         let review = review(server, headers, lanes);
         let name = match state {
             State::Named(known, _) if known == presented => return Ok(()),
@@ -85,7 +81,7 @@ impl PinnedUser {
 
     /// Decides by the state of now, which a concurrent request may have changed.
     fn admit(&self, presented: Presented, name: Option<String>) -> Result<(), String> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         match (&*state, &name) {
             (State::Named(known, _), None) if *known == presented => return Ok(()),
             (State::Named(_, first), Some(name)) if first != name => {
@@ -145,7 +141,7 @@ mod tests {
     #[async_trait::async_trait]
     impl TokenSource for Token {
         async fn token(&self) -> Result<(String, Duration), BoxError> {
-            Ok(((*self.0.lock().unwrap()).to_owned(), Duration::ZERO))
+            Ok(((*self.0.lock()).to_owned(), Duration::ZERO))
         }
     }
 
@@ -183,7 +179,7 @@ mod tests {
             let login = Login::Tokens(Tokens(Arc::clone(&token) as Arc<dyn TokenSource>));
             let config = Config { login, ..Config::of_server(&server) }.with_pinned_user();
             for (next, expected) in steps {
-                *token.0.lock().unwrap() = next;
+                *token.0.lock() = next;
                 let client = Client::new(config.clone(), Options::default()).unwrap();
                 let result = match client.get_raw("/".to_owned(), String::new(), "*/*").await {
                     Ok(body) => String::from_utf8_lossy(&body).into_owned(),

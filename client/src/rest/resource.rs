@@ -1,9 +1,8 @@
 //! Which resource a request is about, and the path it has.
 
-use std::borrow::Cow;
-
 use fairlead_api::gvk::{GroupResource, GroupVersion, GroupVersionKind, Name};
 use fairlead_api::schema::resources;
+use fairlead_api::text::percent_encode;
 
 /// A resource in a version of its group: as much of discovery as a request needs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -53,19 +52,11 @@ impl Resource {
         for word in [scope, namespace, &self.name, name, subresource] {
             if !word.is_empty() {
                 path.push('/');
-                path.extend(word.bytes().map(escaped));
+                // Roles may have almost any name.
+                path.push_str(&percent_encode(word, b":@!$&'()*+,;="));
             }
         }
         path
-    }
-}
-
-/// A byte of a path's word; roles may have almost any name.
-fn escaped(byte: u8) -> Cow<'static, str> {
-    const PLAIN: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~:@!$&'()*+,;=";
-    match PLAIN.find(char::from(byte)) {
-        Some(at) => Cow::Borrowed(&PLAIN[at..=at]),
-        None => Cow::Owned(format!("%{byte:02X}")),
     }
 }
 

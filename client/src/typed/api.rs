@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 
 use fairlead_typed::{Kind, ResourceKind};
 
-use crate::rest::{self, Client, DeleteOptions, Error, ListOptions, Patch, Resource};
+use crate::rest::{self, Client, DeleteOptions, Error, ListOptions, Patch, Resource, found};
 
 /// The resource of a kind.
 pub const fn resource<K: ResourceKind>() -> Resource {
@@ -44,10 +44,7 @@ impl<K: ResourceKind> Api<K> {
 
     /// Reads an object from the server; `None` if it does not exist.
     pub async fn get(&self, name: &str) -> Result<Option<K>, Error> {
-        match self.0.get(name).await {
-            Err(error) if error.is_not_found() => Ok(None),
-            result => result.map(|object| Some(K::from_object(object))),
-        }
+        Ok(found(self.0.get(name).await)?.map(K::from_object))
     }
 
     /// Lists all selected objects.

@@ -12,10 +12,11 @@ use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::hash::Hash;
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_cause::{Cause, Triggers};
+use fairlead_sync::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -90,7 +91,7 @@ impl<K: Clone + Hash + Ord> Clone for Queue<K> {
 
 impl<K: Clone + Hash + Ord> fmt::Debug for Queue<K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Queue").field("waiting", &self.lock().order.len()).finish_non_exhaustive()
+        f.debug_struct("Queue").field("waiting", &self.shared.state.lock().order.len()).finish_non_exhaustive()
     }
 }
 
@@ -109,10 +110,6 @@ impl<K: Clone + Hash + Ord> Queue<K> {
         Queue { shared: Arc::new(Shared { state: Mutex::new(state), changed: Notify::new(), meter }) }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State<K>> {
-        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn tell(&self, what: impl FnOnce(&dyn Meter)) {
         if let Some(meter) = &self.shared.meter {
             what(&**meter);
@@ -121,7 +118,7 @@ impl<K: Clone + Hash + Ord> Queue<K> {
 
     /// The key is to be looked at.
     pub fn add(&self, key: K) {
-        if self.lock().add(key) {
+        if self.shared.state.lock().add(key) {
             self.tell(|meter| meter.added());
             self.shared.changed.notify_one();
         }
@@ -134,7 +131,7 @@ impl<K: Clone + Hash + Ord> Queue<K> {
         if wait.is_zero() {
             return self.add(key);
         }
-        let mut state = self.lock();
+        let mut state = self.shared.state.lock();
         if !state.closed {
             state.causes.delayed(&key);
             state.delays.add(key, Instant::now() + wait.min(WAIT_MAX));
@@ -145,20 +142,20 @@ impl<K: Clone + Hash + Ord> Queue<K> {
 
     /// The key has failed: it is to be looked at again, later each time.
     pub fn retry(&self, key: K) {
-        self.lock().causes.failed(&key);
-        let wait = self.lock().limiter.failed(key.clone());
+        self.shared.state.lock().causes.failed(&key);
+        let wait = self.shared.state.lock().limiter.failed(key.clone());
         self.tell(|meter| meter.retried());
         self.add_after(key, wait);
     }
 
     /// All is well with the key: its next failure is the first.
     pub fn forget(&self, key: &K) {
-        self.lock().limiter.forget(key);
+        self.shared.state.lock().limiter.forget(key);
     }
 
     /// How often the key has failed since it was forgotten.
     pub fn failures(&self, key: &K) -> u32 {
-        self.lock().limiter.failures(key)
+        self.shared.state.lock().limiter.failures(key)
     }
 
     /// The next key, once there is one; `None` when the queue is closed and empty.
@@ -168,7 +165,7 @@ impl<K: Clone + Hash + Ord> Queue<K> {
     pub async fn get(&self) -> Option<Work<K>> {
         loop {
             let next_due = {
-                let mut state = self.lock();
+                let mut state = self.shared.state.lock();
                 let now = Instant::now();
                 while let Some(key) = state.delays.pop_due(now) {
                     state.causes.due(&key);
@@ -201,7 +198,7 @@ impl<K: Clone + Hash + Ord> Queue<K> {
 
     /// Takes nothing more in; workers get what is left, without what was to come later, and then `None`.
     pub fn close(&self) {
-        let mut state = self.lock();
+        let mut state = self.shared.state.lock();
         state.closed = true;
         state.delays = Delays::default();
         drop(state);
@@ -210,7 +207,7 @@ impl<K: Clone + Hash + Ord> Queue<K> {
 
     /// How much there is to do.
     pub fn load(&self) -> Load {
-        let (state, now) = (self.lock(), Instant::now());
+        let (state, now) = (self.shared.state.lock(), Instant::now());
         let worked = state.processing.values().map(|since| now - *since);
         Load { waiting: state.order.len(), unfinished: worked.clone().sum(), longest: worked.max().unwrap_or_default() }
     }
@@ -260,7 +257,7 @@ impl<K: Clone + Hash + Ord> Deref for Work<K> {
 
 impl<K: Clone + Hash + Ord> Drop for Work<K> {
     fn drop(&mut self) {
-        let mut state = self.queue.lock();
+        let mut state = self.queue.shared.state.lock();
         state.causes.done(&self.key);
         let since = state.processing.remove(&self.key);
         if state.dirty.contains_key(&self.key) {
@@ -310,9 +307,9 @@ mod tests {
             workers.spawn_boxed(async move {
                 let mut done = 0;
                 while let Some(work) = queue.get().await {
-                    assert!(busy.lock().unwrap().insert(*work), "{} has two workers", *work);
+                    assert!(busy.lock().insert(*work), "{} has two workers", *work);
                     tokio::time::sleep(Duration::from_millis(u64::from(*work % 7))).await;
-                    assert!(busy.lock().unwrap().remove(&work));
+                    assert!(busy.lock().remove(&work));
                     done += 1;
                 }
                 done

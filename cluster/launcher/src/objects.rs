@@ -5,7 +5,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fairlead_api::object::Object;
-use fairlead_client::rest::{Client, DeleteOptions, ListOptions};
+use fairlead_client::rest::{Client, DeleteOptions, ListOptions, found};
 use fairlead_client::typed::Api;
 use fairlead_typed::core_v1::{ConfigMap, Namespace, Node, Secret};
 use fairlead_typed::rbac_v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject};
@@ -237,10 +237,8 @@ pub(crate) async fn update(client: &Client, secrets: &Secrets, server: &str) -> 
     let api = Api::<Secret>::new(client).within(SYSTEM);
     ensure_tokens(client, secrets, Some(published)).await?;
     for id in &secrets.history.token_ids {
-        match api.delete(&format!("bootstrap-token-{id}"), &DeleteOptions::default()).await {
-            Err(error) if error.is_not_found() => {}
-            deleted => deleted.during("revoke a former token")?,
-        }
+        let deleted = api.delete(&format!("bootstrap-token-{id}"), &DeleteOptions::default()).await;
+        found(deleted).during("revoke a former token")?;
     }
     api.update(&keys_secret(secrets)?).await.during(format_args!("update the Secret {KEYS}"))?;
     fill_info(&mut info, secrets, server);

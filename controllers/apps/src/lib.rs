@@ -3,12 +3,9 @@
 //! Upstream's controllers can take over from these, and the reverse, without replacing a pod. Template hashes differ from
 //! upstream's, so ReplicaSets and ControllerRevisions are recognized by their templates, never by their names.
 
-use std::sync::Arc;
-
-use fairlead_client::controller::{Context, Error};
+use fairlead_client::controller::Start;
 use fairlead_typed::apps_v1::ReplicaSet;
 use fairlead_typed::core_v1::ReplicationController;
-use futures::future::BoxFuture;
 
 mod daemon_set;
 mod deployment;
@@ -24,11 +21,8 @@ mod testing;
 
 pub use settings::Settings;
 
-/// Runs a controller until its context shuts down.
-pub type Start = fn(Context, Arc<Settings>) -> BoxFuture<'static, Result<(), Error>>;
-
 /// The controllers, by upstream's canonical names.
-pub const CONTROLLERS: &[(&str, Start)] = &[
+pub const CONTROLLERS: &[(&str, Start<Settings>)] = &[
     ("daemonset-controller", |context, settings| Box::pin(daemon_set::run(context, settings.daemon_set_workers))),
     ("deployment-controller", |context, settings| Box::pin(deployment::run(context, settings.deployment_workers))),
     ("replicaset-controller", |context, settings| {

@@ -20,15 +20,12 @@ pub(crate) fn to_patch(template: &PodTemplateSpec) -> String {
     fields.insert("$patch", "replace");
     let mut patch = Map::new();
     patch.map_entry("spec").insert("template", fields);
-    let mut bytes = Vec::new();
-    json::encode_value(&mut bytes, &Value::Map(patch));
-    String::from_utf8_lossy(&bytes).into_owned()
+    json::to_string(&Value::Map(patch))
 }
 
 /// The template in a ControllerRevision's data; `None` if there is none.
 pub(crate) fn from_patch(data: &Value) -> Option<PodTemplateSpec> {
-    let mut bytes = Vec::new();
-    json::encode_value(&mut bytes, data);
+    let bytes = json::to_vec(data);
     let mut carrier = DaemonSet::default().into_object();
     carrier.fields = json::decode(Schema::builtin().kind(&carrier.kind)?, &bytes, Unknown::Ignore).ok()?.fields;
     let template = DaemonSet::from_ref(&carrier).spec().template();

@@ -5,20 +5,14 @@ mod job;
 mod settings;
 mod ttl_after_finished;
 
-use std::sync::Arc;
-
-use fairlead_client::controller::{Context, Error};
-use futures::future::BoxFuture;
+use fairlead_client::controller::Start;
 
 pub use cron_job::Schedule;
 pub use job::Indexes;
 pub use settings::Settings;
 
-/// Runs a controller until shutdown.
-pub type Start = fn(Context, Arc<Settings>) -> BoxFuture<'static, Result<(), Error>>;
-
 /// The controllers, by upstream's names.
-pub const CONTROLLERS: &[(&str, Start)] = &[
+pub const CONTROLLERS: &[(&str, Start<Settings>)] = &[
     ("job-controller", |context, settings| Box::pin(job::run(context, settings))),
     ("cronjob-controller", |context, settings| Box::pin(cron_job::run(context, settings))),
     ("ttl-after-finished-controller", |context, settings| Box::pin(ttl_after_finished::run(context, settings))),

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use fairlead_client::controller::{self, Context};
-use fairlead_client::rest::{self, Client, Options, Permit};
+use fairlead_client::rest::{Client, Options, Permit};
 use fairlead_component::{Candidate, Metrics, Server, Takeover};
 use futures::future::{BoxFuture, join_all};
 use tokio_util::sync::CancellationToken;
@@ -172,7 +172,7 @@ impl Manager {
 
 /// The controllers' client and the election's.
 fn connect(config: &Config, metrics: &Arc<Metrics>) -> Result<(Client, Client), fairlead_component::Error> {
-    let api = rest::Config::of_component(config.common.kubeconfig.as_deref(), config.common.master.as_deref())?;
+    let api = config.common.api()?;
     let options = Options {
         user_agent: USER_AGENT.to_owned(),
         rate: config.kube_api_rate,

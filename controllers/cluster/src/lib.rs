@@ -2,10 +2,7 @@
 //!
 //! They follow those of kube-controller-manager 1.36. [`CONTROLLERS`] lists them, and [`Settings`] holds their flags.
 
-use std::sync::Arc;
-
-use fairlead_client::controller::{Context, Error};
-use futures::future::BoxFuture;
+use fairlead_client::controller::Start;
 
 mod bootstrap;
 mod certificates;
@@ -31,9 +28,6 @@ mod storage_migration_test;
 pub use certificates::fuzz_request;
 pub use settings::Settings;
 
-/// Runs a controller until shutdown. One that its settings disable returns at once.
-pub type Start = fn(Context, Arc<Settings>) -> BoxFuture<'static, Result<(), Error>>;
-
 macro_rules! start {
     ($run:path) => {
         |context, settings| Box::pin($run(context, settings))
@@ -41,7 +35,7 @@ macro_rules! start {
 }
 
 /// The controllers, by upstream's canonical names.
-pub const CONTROLLERS: &[(&str, Start)] = &[
+pub const CONTROLLERS: &[(&str, Start<Settings>)] = &[
     ("endpoints-controller", start!(endpoints::legacy::run)),
     ("endpointslice-controller", start!(endpoints::slice::run)),
     ("endpointslice-mirroring-controller", start!(endpoints::mirroring::run)),

@@ -1,7 +1,5 @@
 //! Small helpers that several controllers share.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use fairlead_api::object::Object;
 use fairlead_client::events::{Recorder, Severity};
 
@@ -21,11 +19,6 @@ impl RecorderExt for Recorder {
     }
 }
 
-/// Poisoning is ignored: a panic stops the whole controller anyway.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Starts the named controllers with these flags.
 #[cfg(test)]
 pub(crate) fn start(
@@ -42,7 +35,7 @@ pub(crate) fn start(
     let settings = std::sync::Arc::new(settings);
     let find =
         |name: &&str| crate::CONTROLLERS.iter().find(|(each, _)| *each == format!("{name}-controller")).unwrap().1;
-    let controllers: Vec<crate::Start> = names.iter().map(find).collect();
+    let controllers: Vec<fairlead_client::controller::Start<crate::Settings>> = names.iter().map(find).collect();
     cluster.start(move |context| {
         futures::future::select_all(controllers.iter().map(|run| run(context.clone(), settings.clone())))
             .map(|(result, ..)| result)

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use fairlead_client::rest::{Client, Error, ListOptions, Resource};
+use fairlead_client::rest::{Client, Error, ListOptions, Resource, found};
 use fairlead_client::typed::resource;
 use fairlead_federation_api::GROUP;
 use serde_json::{Value, json};
 
+use crate::MANAGER;
 use crate::kinds::{CustomResourceDefinition, named, with};
-use crate::{MANAGER, found};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const POLLS_MAX: usize = 100;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use fairlead_api::gvk::{GroupVersion, GroupVersionKind};
+use fairlead_api::json;
 use fairlead_api::object::{Map, Object, Value};
 use fairlead_client::rest::Resource;
 use fairlead_federation_api::{GROUP, MEMBER_PREFIX, MULTICLUSTER, ObjectId, decode, encode};
@@ -275,7 +276,7 @@ impl WorkSpec {
     pub(crate) fn of(work: &Object) -> WorkSpec {
         let mut decoded: WorkSpec = spec(work);
         if let Some(fields) = work.fields.map("spec").and_then(|spec| spec.list(Self::EMBEDDED).first()) {
-            decoded.manifest = manifest::to_json(fields);
+            decoded.manifest = json::to_string(fields);
         }
         decoded
     }

@@ -22,8 +22,6 @@ mod policy;
 pub mod simulated;
 mod token;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use fairlead_client::rest::{self, Client, Config, Options};
 use fairlead_component::{Candidate, LeaderElection, Takeover};
 use fairlead_task::BoxFuture;
@@ -55,10 +53,6 @@ pub enum Error {
     Invalid(String),
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// A client with its own connections and rate limit.
 fn connect(config: Config) -> Result<Client, rest::Error> {
     Client::new(config, client_options())
@@ -67,14 +61,6 @@ fn connect(config: Config) -> Result<Client, rest::Error> {
 fn client_options() -> Options {
     let user_agent = format!("{MANAGER}/{}", env!("CARGO_PKG_VERSION"));
     Options { user_agent, rate: 300.0, burst: 600, ..Options::default() }
-}
-
-/// Turns a 404 into `None`.
-fn found<T>(result: Result<T, rest::Error>) -> Result<Option<T>, rest::Error> {
-    match result {
-        Err(error) if error.is_not_found() => Ok(None),
-        result => result.map(Some),
-    }
 }
 
 type Lead<'a> = &'a (dyn Fn(Client, Metrics, CancellationToken) -> BoxFuture<'a, Result<(), Error>> + Sync);

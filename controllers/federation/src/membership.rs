@@ -9,7 +9,7 @@ use fairlead_api::object::{Map, Value};
 use fairlead_api::quantity::Format;
 use fairlead_api::time::{Instant, Precision};
 use fairlead_client::clock;
-use fairlead_client::rest::{self, Client, Config, DeleteOptions, ListOptions, Patch};
+use fairlead_client::rest::{self, Client, Config, DeleteOptions, ListOptions, Patch, found};
 use fairlead_client::typed::{Api, resource};
 use fairlead_federation_api::{GROUP, MEMBER, MEMBER_PREFIX, MULTICLUSTER, NAMESPACE};
 use fairlead_typed::authentication_v1::TokenRequest;
@@ -20,7 +20,7 @@ use fairlead_typed::{Bytes, Kind as _, Quantity, ResourceKind};
 use serde_json::json;
 
 use crate::kinds::{ClusterProfile, HELD, member_namespace, member_of, named, with};
-use crate::{Error, MANAGER, Token, connect, found};
+use crate::{Error, MANAGER, Token, connect};
 
 /// Keeps a ClusterProfile until the member's rights and Works are gone.
 pub(crate) const FINALIZER: &str = "federation.fairlead.io/member";

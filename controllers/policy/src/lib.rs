@@ -6,18 +6,12 @@ mod disruption;
 mod quota;
 mod settings;
 
-use std::sync::Arc;
-
-use fairlead_client::controller::{Context, Error};
-use futures::future::BoxFuture;
+use fairlead_client::controller::Start;
 
 pub use settings::Settings;
 
-/// Runs a controller until shutdown.
-pub type Start = fn(Context, Arc<Settings>) -> BoxFuture<'static, Result<(), Error>>;
-
 /// The controllers, by upstream's names.
-pub const CONTROLLERS: &[(&str, Start)] = &[
+pub const CONTROLLERS: &[(&str, Start<Settings>)] = &[
     ("resourcequota-controller", |context, settings| Box::pin(quota::run(context, settings))),
     ("disruption-controller", |context, _| Box::pin(disruption::run(context))),
     ("horizontal-pod-autoscaler-controller", |context, settings| Box::pin(autoscaler::run(context, settings))),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use prometheus::core::Collector;
+use fairlead_component::registered;
 use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGaugeVec, Opts, Registry, exponential_buckets,
 };
@@ -21,11 +21,6 @@ pub(crate) struct Metrics {
     incoming: IntCounterVec,
     pending: IntGaugeVec,
     cache: IntGaugeVec,
-}
-
-fn registered<C: Collector + Clone + 'static>(registry: &Registry, family: C) -> prometheus::Result<C> {
-    registry.register(Box::new(family.clone()))?;
-    Ok(family)
 }
 
 impl Metrics {

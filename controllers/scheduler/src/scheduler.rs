@@ -56,8 +56,7 @@ impl Scheduler {
     /// # Errors
     /// When a profile is invalid, a file cannot be used, or the port is taken.
     pub fn build(config: Config) -> Result<Scheduler, Error> {
-        let api = rest::Config::of_component(config.kubeconfig.as_deref(), config.master.as_deref());
-        let api = api.map_err(fairlead_component::Error::from)?;
+        let api = config.common.api()?;
         if api.server.starts_with("http://") {
             tracing::warn!(server = api.server, "connecting to the API server without TLS: tokens are not encrypted");
         }
@@ -68,7 +67,7 @@ impl Scheduler {
         config: Config,
         connect: impl Fn(Options) -> Result<Client, rest::Error>,
     ) -> Result<Scheduler, Error> {
-        config.leader_election.check()?;
+        config.common.leader_election.check()?;
         profile::build(&config).map_err(Error::Profiles)?;
         for (plugin, effect) in profile::absent_plugins(&config) {
             tracing::warn!(plugin, "this plugin is not implemented: {effect}");
@@ -89,7 +88,7 @@ impl Scheduler {
             event_client: client(config.kube_api_rate)?,
             election_client: client(0.0)?,
             metrics: Arc::new(Metrics::new(component_metrics.registry())?),
-            server: Server::bind(&config.serving, config.limits.clone(), Arc::clone(&component_metrics))?,
+            server: Server::bind(&config.common.serving, config.common.limits.clone(), Arc::clone(&component_metrics))?,
             component_metrics,
             config: Arc::new(config),
         })
@@ -107,7 +106,7 @@ impl Scheduler {
         }
         let candidate = Candidate {
             component: "default-scheduler",
-            settings: &self.config.leader_election,
+            settings: &self.config.common.leader_election,
             client: &self.election_client,
             metrics: &self.component_metrics,
         };

@@ -346,7 +346,7 @@ async fn only_the_leader_schedules_and_its_successor_starts_from_a_fresh_list() 
     cluster.create(node("n1", "", ""));
     let replica = || {
         let mut config = Config::default();
-        config.serving.port = 0;
+        config.common.serving.port = 0;
         let (scheduler, stop) =
             (Scheduler::with_clients(config, |_| Ok(cluster.client())).unwrap(), CancellationToken::new());
         (scheduler.metrics(), stop.clone(), fairlead_task::spawn(scheduler.run(stop)))
@@ -408,7 +408,7 @@ async fn pods_that_wait_for_a_provisioner_do_not_use_up_the_request_rate() {
 const LEASE: &str = "kube-system/kube-scheduler";
 
 fn stand_for_election(cluster: &Cluster, mut config: Config, stop: CancellationToken) -> JoinHandle<()> {
-    config.serving.port = 0;
+    config.common.serving.port = 0;
     let scheduler = Scheduler::with_clients(config, |_| Ok(cluster.client())).unwrap();
     fairlead_task::spawn(async move { scheduler.run(stop).await.unwrap() })
 }

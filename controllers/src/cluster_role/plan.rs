@@ -38,13 +38,13 @@ pub(super) fn plan(role: &Object, roles: &[Arc<Object>]) -> Result<Option<Rules>
             let label = |key: &str| part.labels().find(|(name, _)| *name == key).map(|(_, value)| value);
             part.name() != role.name() && selector.matches(label)
         });
-        for rule in parts.flat_map(|part| part.fields.get("rules").and_then(Value::as_list).unwrap_or_default()) {
+        for rule in parts.flat_map(|part| part.fields.list("rules")) {
             if !rules.contains(rule) {
                 rules.push(rule.clone());
             }
         }
     }
-    if role.fields.get("rules").and_then(Value::as_list).unwrap_or_default() == rules {
+    if role.fields.list("rules") == rules {
         return Ok(None);
     }
     let mut whole = role.clone();

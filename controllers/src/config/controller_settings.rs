@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fairlead_client::controller::{Context, Error};
+use fairlead_client::controller::{self, Context, Error};
 use futures::future::BoxFuture;
 
 /// The settings of the controllers in other crates; defaults are kube-controller-manager's.
@@ -18,9 +18,10 @@ pub struct ControllerSettings {
 /// Runs a controller until its context shuts down.
 pub(crate) type Start = Box<dyn FnOnce(Context) -> BoxFuture<'static, Result<(), Error>> + Send>;
 
-type Table<S> = &'static [(&'static str, fn(Context, Arc<S>) -> BoxFuture<'static, Result<(), Error>>)];
-
-fn with_settings<S: Clone + Send + Sync>(table: Table<S>, settings: &S) -> Vec<(&'static str, Start)> {
+fn with_settings<S: Clone + Send + Sync>(
+    table: &'static [(&'static str, controller::Start<S>)],
+    settings: &S,
+) -> Vec<(&'static str, Start)> {
     let settings = Arc::new(settings.clone());
     let mut controllers = Vec::<(_, Start)>::new();
     for (name, start) in table {

@@ -8,10 +8,11 @@ use std::ffi::OsString;
 use std::sync::LazyLock;
 
 use fairlead_client::rest::Source;
-use fairlead_component::flags::{self, Common, list, parsed, path, switch, without_effect};
+use fairlead_component::flags::{self, has, list, parsed, path, switch, without_effect};
 use thiserror::Error;
 
 use super::{Config, ControllerSettings, table};
+use crate::manager::CONTROLLERS;
 
 /// What the command line asks for.
 #[derive(Debug)]
@@ -27,34 +28,19 @@ pub enum Request {
 /// A command line that cannot be followed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum FlagError {
-    /// No such flag.
-    #[error("unknown flag: --{0}")]
-    Unknown(String),
     /// A word that is no flag.
     #[error("unknown command {0:?} for \"kube-controller-manager\"")]
     Word(String),
-    /// The flag has a value, and the line ends.
-    #[error("flag needs an argument: --{0}")]
-    NoValue(String),
-    /// The value is not of its kind.
-    #[error("invalid argument {value:?} for \"--{flag}\" flag: {why}")]
-    Invalid {
-        /// Which flag.
-        flag: String,
-        /// Its value.
-        value: String,
-        /// What is wrong.
-        why: String,
-    },
+    /// Anything else.
+    #[error(transparent)]
+    Flag(flags::FlagError),
 }
 
 impl From<flags::FlagError> for FlagError {
     fn from(error: flags::FlagError) -> FlagError {
         match error {
-            flags::FlagError::Unknown(name) => FlagError::Unknown(name),
             flags::FlagError::Word(word) => FlagError::Word(word),
-            flags::FlagError::NoValue(name) => FlagError::NoValue(name),
-            flags::FlagError::Invalid { flag, value, why } => FlagError::Invalid { flag, value, why },
+            error => FlagError::Flag(error),
         }
     }
 }
@@ -98,8 +84,7 @@ fn main_flags() -> &'static str {
 /// When a flag is unknown, or its value cannot be used.
 pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Request, FlagError> {
     let (mut config, mut notices, mut collects_garbage) = (Config::default(), Vec::new(), true);
-    let mut common = Common::new(config.leader_election.clone(), config.serving.clone());
-    let is_switch = |name: &str| SWITCHES.contains(&name) || table::has(table::IDLE_SWITCHES, name);
+    let is_switch = |name: &str| SWITCHES.contains(&name) || has(table::IDLE_SWITCHES, name);
     for flag in flags::split(words, is_switch, is_known) {
         let flag = flag?;
         let (name, value) = (flag.name.as_str(), flag.value.as_str());
@@ -112,22 +97,20 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Request, FlagE
             "help" | "h" => return Ok(Request::Help),
             "version" => return Ok(Request::Version),
             _ if is_idle(name) => notices.push(without_effect(name)),
-            _ if common.set(&flag)? => {}
-            _ if !table::has(table::WORKING, name) => return Err(FlagError::Unknown(name.to_owned())),
+            _ if config.common.set(&flag)? => {}
+            _ if !has(table::WORKING, name) => return Err(flags::FlagError::Unknown(name.to_owned()).into()),
             "enable-garbage-collector" => collects_garbage = switch(value).map_err(invalid)?,
             // A list's first value replaces the default, and further ones are appended.
             "controllers" if flag.is_repeated => config.controllers.extend(controllers(value).map_err(invalid)?),
-            _ if set(&mut config, name, value)? => {}
-            _ => return Err(FlagError::Unknown(name.to_owned())),
+            _ if set(&mut config, name, value).map_err(invalid)? => {}
+            _ => return Err(flags::FlagError::Unknown(name.to_owned()).into()),
         }
     }
     if !collects_garbage {
         config.controllers.insert(0, "-garbage-collector-controller".to_owned());
     }
     notices.extend(absent(&config));
-    notices.extend(common.finish());
-    let Common { kubeconfig, master, verbosity, logs_json, leader_election, serving, limits, .. } = common;
-    let config = Config { kubeconfig, master, verbosity, logs_json, leader_election, serving, limits, ..config };
+    notices.extend(config.common.finish());
     Ok(Request::Serve(Box::new(config), notices))
 }
 
@@ -140,11 +123,11 @@ const SWITCHES: [&str; 5] = [
 ];
 
 fn is_idle(name: &str) -> bool {
-    table::has(table::IDLE_SWITCHES, name) || table::has(table::IDLE_VALUES, name)
+    has(table::IDLE_SWITCHES, name) || has(table::IDLE_VALUES, name)
 }
 
 fn is_known(name: &str) -> bool {
-    table::has(table::WORKING, name)
+    has(table::WORKING, name)
         || is_idle(name)
         || name.starts_with("tls-")
         || ControllerSettings::default().set(name, "").is_some()
@@ -154,7 +137,7 @@ fn is_known(name: &str) -> bool {
 fn absent(config: &Config) -> Vec<String> {
     let named = config.controllers.iter().filter(|word| *word != "*" && !word.starts_with('-'));
     let others = ControllerSettings::default().controllers();
-    let ours: Vec<&str> = others.iter().map(|(name, _)| *name).chain(table::OURS).collect();
+    let ours: Vec<&str> = others.iter().map(|(name, _)| *name).chain(CONTROLLERS.map(|(name, _)| name)).collect();
     let missing = named.filter(|word| {
         !ours.iter().any(|name| Config { controllers: vec![(*word).clone()], ..Config::default() }.runs(name))
     });
@@ -162,22 +145,17 @@ fn absent(config: &Config) -> Vec<String> {
 }
 
 /// Sets what a flag stands for. `Ok(false)` when it stands for nothing here.
-fn set(config: &mut Config, name: &str, value: &str) -> Result<bool, FlagError> {
-    let invalid = |why: String| FlagError::Invalid { flag: name.to_owned(), value: value.to_owned(), why };
+fn set(config: &mut Config, name: &str, value: &str) -> Result<bool, String> {
     match name {
-        "kube-api-qps" => config.kube_api_rate = parsed(value).map_err(invalid)?,
-        "kube-api-burst" => config.kube_api_burst = parsed(value).map_err(invalid)?,
-        "controllers" => config.controllers = controllers(value).map_err(invalid)?,
-        "use-service-account-credentials" => {
-            config.use_service_account_credentials = switch(value).map_err(invalid)?;
-        }
+        "kube-api-qps" => config.kube_api_rate = parsed(value)?,
+        "kube-api-burst" => config.kube_api_burst = parsed(value)?,
+        "controllers" => config.controllers = controllers(value)?,
+        "use-service-account-credentials" => config.use_service_account_credentials = switch(value)?,
         "root-ca-file" => config.root_ca = path(value).map(Source::File),
         "service-account-private-key-file" => config.service_account_private_key_file = path(value),
-        "concurrent-namespace-syncs" => config.concurrent_namespace_syncs = workers(value).map_err(invalid)?,
-        "concurrent-gc-syncs" => config.concurrent_gc_syncs = workers(value).map_err(invalid)?,
-        "concurrent-serviceaccount-token-syncs" => {
-            config.concurrent_service_account_token_syncs = workers(value).map_err(invalid)?;
-        }
+        "concurrent-namespace-syncs" => config.concurrent_namespace_syncs = workers(value)?,
+        "concurrent-gc-syncs" => config.concurrent_gc_syncs = workers(value)?,
+        "concurrent-serviceaccount-token-syncs" => config.concurrent_service_account_token_syncs = workers(value)?,
         _ => return Ok(false),
     }
     Ok(true)
@@ -192,7 +170,7 @@ fn controllers(value: &str) -> Result<Vec<String>, String> {
     for word in &words {
         let name = word.strip_prefix('-').unwrap_or(word);
         let long = format!("{name}-controller");
-        let known = table::has(table::CONTROLLERS, name) || table::has(table::CONTROLLERS, &long);
+        let known = has(table::CONTROLLERS, name) || has(table::CONTROLLERS, &long);
         if !known && name != "*" && table::alias(name).is_none() {
             return Err(format!("{name:?} is not in the list of known controllers"));
         }
@@ -236,14 +214,14 @@ mod tests {
     fn the_command_lines_of_kubeadm_and_kwokctl_are_followed() {
         let (from_kubeadm, _) = config(KUBEADM);
         assert!(from_kubeadm.use_service_account_credentials && from_kubeadm.runs("namespace-controller"));
-        assert_eq!(from_kubeadm.serving.address.to_string(), "127.0.0.1");
+        assert_eq!(from_kubeadm.common.serving.address.to_string(), "127.0.0.1");
         let arguments = KUBEADM.split_ascii_whitespace().chain(["--controllers=ttl"]).map(OsString::from);
         let Ok(Request::Serve(_, notices)) = parse(arguments) else { panic!("kubeadm's flags are valid") };
         assert!(!notices.iter().any(|notice| notice.contains("cidr") || notice.contains("signer")), "{notices:?}");
         assert!(notices.contains(&"there is no controller \"ttl\" in this version".to_owned()), "{notices:?}");
 
         let (from_kwokctl, _) = config(KWOKCTL);
-        assert_eq!((from_kwokctl.serving.port, from_kwokctl.serving.open_paths.len()), (32761, 4));
+        assert_eq!((from_kwokctl.common.serving.port, from_kwokctl.common.serving.open_paths.len()), (32761, 4));
     }
 
     #[test]
@@ -257,8 +235,8 @@ mod tests {
     fn flags_follow_pflags_rules() {
         let (config, _) =
             config("--leader-elect --master http://a -v2 --secure-port 0 --leader-elect-retry-period=1m0.5s");
-        assert_eq!((config.master.as_deref(), config.serving.port), (Some("http://a"), 0));
-        assert_eq!(config.leader_election.retry_period, Duration::from_millis(60_500));
+        assert_eq!((config.common.master.as_deref(), config.common.serving.port), (Some("http://a"), 0));
+        assert_eq!(config.common.leader_election.retry_period, Duration::from_millis(60_500));
         let said = |line| read(line).unwrap_err().to_string();
         assert_eq!(said("--nonsense"), "unknown flag: --nonsense");
         assert_eq!(said("--nonsense=1"), "unknown flag: --nonsense");

@@ -77,7 +77,7 @@ fn every_working_flag_has_a_check() {
     let unmatched: Vec<_> = checked.symmetric_difference(&working).collect();
     assert!(unmatched.is_empty(), "marked as working without a check, or the reverse: {unmatched:?}");
     let config = Checks::new().parse("-v=4 --logging-format=json --leader-elect-resource-lock=leases");
-    assert_eq!((config.verbosity, config.logs_json), (4, true));
+    assert_eq!((config.common.verbosity, config.common.logs_json), (4, true));
     assert!(parse(["--leader-elect-resource-lock=endpoints".into()]).is_err());
 }
 

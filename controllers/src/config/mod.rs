@@ -9,7 +9,8 @@ mod table;
 use std::path::PathBuf;
 
 use fairlead_client::rest::Source;
-use fairlead_component::{LeaderElection, ListenerLimits, Serving};
+use fairlead_component::flags::Common;
+use fairlead_component::{LeaderElection, Serving};
 
 pub use controller_settings::ControllerSettings;
 pub use flags::{FlagError, Request, parse, usage};
@@ -17,10 +18,8 @@ pub use flags::{FlagError, Request, parse, usage};
 /// Settings of the controllers; defaults are kube-controller-manager's.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The kubeconfig with the API server; without it and `master`, the pod's own.
-    pub kubeconfig: Option<PathBuf>,
-    /// The API server's URL, whatever the kubeconfig says.
-    pub master: Option<String>,
+    /// The API server, the election, the port and logging.
+    pub common: Common,
     /// Requests a second, on average. Default 20.
     pub kube_api_rate: f32,
     /// Requests at once. Default 30.
@@ -29,16 +28,6 @@ pub struct Config {
     pub controllers: Vec<String>,
     /// Whether each controller acts as its own service account, with no more rights than it needs. Default no.
     pub use_service_account_credentials: bool,
-    /// How much is logged; from 4 on all. Default 0.
-    pub verbosity: u32,
-    /// Whether logs are JSON. Default no.
-    pub logs_json: bool,
-    /// How one of several replicas is chosen.
-    pub leader_election: LeaderElection,
-    /// Where health and metrics are served.
-    pub serving: Serving,
-    /// Restrictions on that port.
-    pub limits: ListenerLimits,
     /// The CA that pods are to trust; the kubeconfig's when `None`.
     pub root_ca: Option<Source>,
     /// The key that signs the tokens of service accounts; without it no secrets are filled with tokens.
@@ -56,17 +45,11 @@ pub struct Config {
 impl Default for Config {
     fn default() -> Config {
         Config {
-            kubeconfig: None,
-            master: None,
+            common: Common::new(LeaderElection::named("kube-controller-manager"), Serving::on(10257)),
             kube_api_rate: 20.0,
             kube_api_burst: 30,
             controllers: vec!["*".to_owned()],
             use_service_account_credentials: false,
-            verbosity: 0,
-            logs_json: false,
-            leader_election: LeaderElection::named("kube-controller-manager"),
-            serving: Serving::on(10257),
-            limits: ListenerLimits::default(),
             root_ca: None,
             service_account_private_key_file: None,
             concurrent_namespace_syncs: 10,

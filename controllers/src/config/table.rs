@@ -26,17 +26,6 @@ device-taint-eviction-controller legacy-serviceaccount-token-cleaner-controller
 validatingadmissionpolicy-status-controller service-cidr-controller storage-version-migrator-controller
 selinux-warning-controller local-volume-provisioner-controller ignored-settings-controller";
 
-/// Those of this crate.
-pub(super) const OURS: [&str; 7] = [
-    "serviceaccount-token-controller",
-    "serviceaccount-controller",
-    "root-ca-certificate-publisher-controller",
-    "clusterrole-aggregation-controller",
-    "namespace-controller",
-    "garbage-collector-controller",
-    "validatingadmissionpolicy-status-controller",
-];
-
 /// Older names that do not differ in the ending only.
 const ALIASES: [(&str, &str); 19] = [
     ("endpointslicemirroring", "endpointslice-mirroring-controller"),
@@ -94,8 +83,3 @@ log-json-info-buffer-size log-text-info-buffer-size min-compatibility-version mi
 requestheader-allowed-names requestheader-client-ca-file requestheader-extra-headers-prefix
 requestheader-group-headers requestheader-uid-headers requestheader-username-headers route-reconciliation-period
 show-hidden-metrics-for-version vmodule";
-
-/// Whether a list of words has one.
-pub(super) fn has(list: &str, word: &str) -> bool {
-    list.split_ascii_whitespace().any(|each| each == word)
-}

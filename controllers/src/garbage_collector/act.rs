@@ -1,6 +1,6 @@
 //! One look at an object: ask the API who it is and whether its owners are there, then do what the plan says.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_api::object::Object;
@@ -10,6 +10,7 @@ use fairlead_client::events::{Recorder, Severity};
 use fairlead_client::planted::{self, Bug};
 use fairlead_client::recent::Recent;
 use fairlead_client::rest::{Api, Client, ListOptions};
+use fairlead_sync::Mutex;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::Relations;
@@ -42,7 +43,7 @@ impl Reconciler for Collector {
 
     async fn reconcile(&self, uid: &Uid, _: &Writer) -> Result<Next, Error> {
         let known = {
-            let graph = self.relations.graph();
+            let graph = self.relations.graph.lock();
             let node = graph.node(uid).cloned();
             node.map(|node| (node.owners.iter().all(|owner| graph.is_settled(&node, owner)), node))
         };
@@ -111,7 +112,7 @@ impl Collector {
             owners.push((owner, fate));
         }
         let (dependents, unseen) = {
-            let graph = self.relations.graph();
+            let graph = self.relations.graph.lock();
             let mut dependents = Dependents::default();
             for (_, dependent) in graph.dependents(uid) {
                 dependents.any = true;
@@ -131,7 +132,7 @@ impl Collector {
     fn warn_of_stranger(&self, object: &Object, owner: &Owner) {
         let namespace = object.namespace();
         let elsewhere = |node: &Node| !node.key.namespace().is_empty() && node.key.namespace() != namespace;
-        if self.relations.graph().node(&owner.uid).is_some_and(elsewhere) {
+        if self.relations.graph.lock().node(&owner.uid).is_some_and(elsewhere) {
             let Owner { api_version, kind, name, uid, .. } = owner;
             let who = format!("[{api_version}/{kind}, namespace: {namespace}, name: {name}, uid: {uid}]");
             let message = format!("ownerRef {who} does not exist in namespace {namespace:?}");
@@ -142,15 +143,15 @@ impl Collector {
     /// What the API says of an owner. `None` when the reference means nothing.
     async fn fate(&self, object: &Object, owner: &Owner) -> Result<Option<Fate>, Error> {
         let remembered = (object.namespace().to_owned(), owner.clone());
-        if self.gone.lock().unwrap_or_else(PoisonError::into_inner).get(&remembered).is_some() {
+        if self.gone.lock().get(&remembered).is_some() {
             return Ok(Some(Fate::Gone));
         }
-        if planted::is(Bug::OwnerJudgedByCache) && self.relations.graph().node(&owner.uid).is_none() {
+        if planted::is(Bug::OwnerJudgedByCache) && self.relations.graph.lock().node(&owner.uid).is_none() {
             return Ok(Some(Fate::Gone));
         }
         let kind = owner.group_version().kind(owner.kind.clone());
         // An owner whose kind is not served may still exist, or be restored later.
-        let unserved = || match self.relations.graph().is_deleted(owner, object.namespace()) {
+        let unserved = || match self.relations.graph.lock().is_deleted(owner, object.namespace()) {
             true => Ok(Some(Fate::Gone)),
             false => Err(Error::Other(format!("the server has no resource for an owner of kind {kind}"))),
         };
@@ -182,7 +183,7 @@ impl Collector {
             if resource.gvk() != kind {
                 return unserved();
             }
-            self.gone.lock().unwrap_or_else(PoisonError::into_inner).entry(remembered, || ());
+            self.gone.lock().entry(remembered, || ());
         }
         Ok(Some(fate))
     }
@@ -190,7 +191,7 @@ impl Collector {
     /// An object that ends after its dependents: lets it go when none is left that it waits for.
     async fn end_last(&self, uid: &Uid, node: &Node) -> Result<Next, Error> {
         let blocking: Vec<(Uid, Option<Ending>)> = {
-            let graph = self.relations.graph();
+            let graph = self.relations.graph.lock();
             let blocks = |node: &Node| node.owners.iter().any(|owner| *owner.uid == **uid && owner.blocks);
             let blocking = graph.dependents(uid).filter(|(_, dependent)| blocks(dependent));
             blocking.map(|(uid, dependent)| (Arc::clone(uid), dependent.ending)).collect()
@@ -225,7 +226,7 @@ impl Collector {
     /// An object whose dependents live on: takes it out of them, and lets it go.
     async fn end_forgotten(&self, uid: &Uid, node: &Node) -> Result<Next, Error> {
         let dependents: Vec<(Uid, Node)> = {
-            let graph = self.relations.graph();
+            let graph = self.relations.graph.lock();
             graph.dependents(uid).map(|(uid, dependent)| (Arc::clone(uid), dependent.clone())).collect()
         };
         let forgetting = stream::iter(dependents).map(|(dependent, node)| async move {

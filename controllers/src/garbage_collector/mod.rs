@@ -16,10 +16,11 @@ mod monitors;
 mod plan;
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use fairlead_client::controller::{Context, Error};
 use fairlead_client::workqueue::Queue;
+use fairlead_sync::Mutex;
 
 use graph::{Graph, Uid};
 use monitors::Monitors;
@@ -32,13 +33,9 @@ struct Relations {
 }
 
 impl Relations {
-    fn graph(&self) -> MutexGuard<'_, Graph> {
-        self.graph.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Changes the graph, and has a look at whom that concerns.
     fn change(&self, how: impl FnOnce(&mut Graph) -> HashSet<Uid>) {
-        let next = how(&mut self.graph());
+        let next = how(&mut self.graph.lock());
         next.into_iter().for_each(|uid| self.queue.add(uid));
     }
 }

@@ -4,7 +4,7 @@
 //! server does not answer keeps its informers. Does not: follow events (the kind), which belong to nobody.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_api::gvk::GroupVersionKind;
@@ -14,6 +14,7 @@ use fairlead_client::controller::{Context, Error};
 use fairlead_client::rest::discovery::Discovery;
 use fairlead_client::rest::{Client, Resource, Selection};
 use fairlead_errors::chain;
+use fairlead_sync::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -86,10 +87,6 @@ impl Monitors {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Follows what the server offers until the end of the term.
     pub(super) async fn run(&self, context: &Context) -> Result<(), Error> {
         let mut handlers = Processor::default();
@@ -124,7 +121,7 @@ impl Monitors {
     }
 
     fn follow(&self, context: &Context, found: &Discovery, handlers: &mut Processor) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let resources = found.offers.iter().map(|offer| (offer.resource.gvk(), offer.resource.clone()));
         // Kinds of a group that does not answer stay known.
         state.kinds.retain(|kind, _| found.failures.iter().any(|(version, _)| version.group == kind.group));
@@ -171,7 +168,7 @@ impl Monitors {
                 Delta::Deleted { last, .. } => {
                     relations.change(|graph| graph.observe_deletion(&known, last.uid()));
                     if is_among(&known, &[CRDS]) {
-                        relations.graph().observe_crd_deletion(last.name());
+                        relations.graph.lock().observe_crd_deletion(last.name());
                     }
                 }
             }
@@ -184,7 +181,7 @@ impl Monitors {
 
     /// The resource of a kind. If that version is not served, returns another, if any, and repeats discovery.
     pub(super) fn resource(&self, kind: &GroupVersionKind) -> Option<Resource> {
-        let state = self.state();
+        let state = self.state.lock();
         // An owner reference keeps its version when that is no longer served.
         let is_same = |each: &&Resource| each.group_version.group == kind.group && each.kind == kind.kind;
         let found = state.kinds.get(kind);
@@ -198,7 +195,7 @@ impl Monitors {
     pub(super) async fn complete(&self) {
         let followed = self.followed.subscribe().wait_for(|followed| *followed).await.map(drop);
         followed.expect("the sender is ours");
-        let first: Vec<_> = self.state().monitors.values().map(|each| (each.told.clone(), each.since)).collect();
+        let first: Vec<_> = self.state.lock().monitors.values().map(|each| (each.told.clone(), each.since)).collect();
         for (mut told, since) in first {
             // One that ends meanwhile is waited for no longer, either.
             drop(tokio::time::timeout_at(since + SYNC_TIME_MAX, told.wait_for(|told| *told)).await);
@@ -207,13 +204,13 @@ impl Monitors {
 
     /// The resources whose first state the graph still lacks.
     pub(super) fn unsynced(&self) -> Vec<Resource> {
-        let state = self.state();
+        let state = self.state.lock();
         state.monitors.iter().filter(|(_, monitor)| !*monitor.told.borrow()).map(|(it, _)| it.clone()).collect()
     }
 
     /// Whether the graph knows all that there was to know a moment ago.
     pub(super) fn is_complete(&self) -> bool {
-        let state = self.state();
+        let state = self.state.lock();
         let is_there = |monitor: &Monitor| *monitor.told.borrow() || monitor.since.elapsed() > SYNC_TIME_MAX;
         !state.monitors.is_empty() && state.monitors.values().all(is_there)
     }

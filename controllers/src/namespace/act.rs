@@ -6,7 +6,7 @@ use fairlead_api::object::Object;
 use fairlead_client::clock;
 use fairlead_client::controller::{Error, Next};
 use fairlead_client::rest::discovery::Offer;
-use fairlead_client::rest::{Api, Client, DeleteOptions, Error as RequestError, ListOptions, Propagation};
+use fairlead_client::rest::{Api, Client, DeleteOptions, Error as RequestError, ListOptions, Propagation, found};
 use fairlead_errors::chain;
 use futures::StreamExt as _;
 use futures::stream;
@@ -40,10 +40,8 @@ pub(super) async fn terminate(client: &Client, mut namespace: Object) -> Result<
         let seconds = (findings.seconds.unsigned_abs() / 2 + 1).min(60);
         return Ok(Next::After(Duration::from_secs(seconds)));
     }
-    match client.api(&NAMESPACES).subresource("finalize").update(&finalized(namespace)).await {
-        Err(error) if !error.is_not_found() => Err(error.into()),
-        _ => Ok(Next::Done),
-    }
+    found(client.api(&NAMESPACES).subresource("finalize").update(&finalized(namespace)).await)?;
+    Ok(Next::Done)
 }
 
 async fn empty(client: &Client, namespace: &Object) -> Result<Findings, Error> {

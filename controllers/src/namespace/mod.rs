@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use fairlead_client::cache::Key;
 use fairlead_client::controller::{Context, Error, Next, Reconciler, Writer};
+use fairlead_client::rest::found;
 use fairlead_typed::core_v1::Namespace;
 
 use crate::resources::NAMESPACES;
@@ -42,11 +43,8 @@ impl Reconciler for Terminator {
 
     async fn reconcile(&self, key: &Key, writer: &Writer) -> Result<Next, Error> {
         // Others write to a namespace that ends too: only its state of now counts.
-        let namespace = match writer.client().api(&NAMESPACES).get(key.name()).await {
-            Ok(namespace) => namespace,
-            Err(error) if error.is_not_found() => return Ok(Next::Done),
-            Err(error) => return Err(error.into()),
-        };
+        let namespace = found(writer.client().api(&NAMESPACES).get(key.name()).await)?;
+        let Some(namespace) = namespace else { return Ok(Next::Done) };
         if namespace.deletion_timestamp().is_none() || plan::is_finalized(&namespace) {
             return Ok(Next::Done);
         }

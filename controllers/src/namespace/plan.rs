@@ -5,9 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use fairlead_api::object::{Map, Object, Value};
-use fairlead_api::time::{Instant, Precision};
+use fairlead_api::object::{Object, Value};
+use fairlead_api::time::Instant;
 use fairlead_client::rest::Resource;
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::{Namespace, NamespaceCondition};
 
 /// What holds a namespace until we let go.
 const FINALIZER: &str = "kubernetes";
@@ -95,7 +97,7 @@ impl Findings {
         self.left.push(left);
     }
 
-    fn conditions(&self) -> [Condition; 5] {
+    fn conditions(&self) -> [NamespaceCondition; 5] {
         let discovery = self.discovery.as_ref().map(|(groups, why)| {
             ("DiscoveryFailed", format!("Discovery failed for some groups, {groups} failing: {why}"))
         });
@@ -144,60 +146,23 @@ impl Findings {
     }
 }
 
-#[derive(Debug)]
-struct Condition {
-    name: &'static str,
-    is_true: bool,
-    reason: &'static str,
-    message: String,
-}
-
 /// One that is true when something is wrong.
-fn condition(name: &'static str, wrong: Option<(&'static str, String)>, right: (&'static str, &str)) -> Condition {
-    let (is_true, reason, message) = match wrong {
-        Some((reason, message)) => (true, reason, message),
-        None => (false, right.0, right.1.to_owned()),
-    };
-    Condition { name, is_true, reason, message }
-}
-
-impl Condition {
-    /// Puts it in place of the one of its name; the time of its last change stays where its status does.
-    fn write(&self, conditions: &mut Vec<Value>, now: &str) {
-        let status = if self.is_true { "True" } else { "False" };
-        let at =
-            conditions.iter().position(|each| each.as_map().is_some_and(|each| each.text("type") == Some(self.name)));
-        let old = at.and_then(|at| conditions[at].as_map());
-        let since = old.filter(|old| old.text("status") == Some(status)).and_then(|old| old.text("lastTransitionTime"));
-        let new = Map::from_iter([
-            ("type", self.name),
-            ("status", status),
-            ("reason", self.reason),
-            ("message", &self.message),
-            ("lastTransitionTime", since.unwrap_or(now)),
-        ]);
-        match at {
-            Some(at) => conditions[at] = new.into(),
-            None => conditions.push(new.into()),
-        }
+fn condition(name: &str, wrong: Option<(&str, String)>, right: (&str, &str)) -> NamespaceCondition {
+    let condition = NamespaceCondition::default().with_type(name);
+    match wrong {
+        Some((reason, message)) => condition.with_status("True").with_reason(reason).with_message(message),
+        None => condition.with_status("False").with_reason(right.0).with_message(right.1),
     }
 }
 
 /// The namespace with the status that it should have; `None` when it has it.
 pub(super) fn with_status(namespace: &Object, findings: Option<&Findings>, now: Instant) -> Option<Object> {
-    let mut told = namespace.clone();
-    let status = told.fields.map_entry("status");
-    status.insert("phase", "Terminating");
-    if let Some(findings) = findings {
-        let mut conditions = match status.remove("conditions") {
-            Some(Value::List(conditions)) => conditions,
-            _ => Vec::new(),
-        };
-        let now = now.format(Precision::Seconds);
-        findings.conditions().iter().for_each(|condition| condition.write(&mut conditions, &now));
-        status.insert("conditions", conditions);
+    let mut told = Namespace::from_ref(namespace).clone();
+    told.status_mut().set_phase("Terminating");
+    for condition in findings.into_iter().flat_map(Findings::conditions) {
+        told.status_mut().set_condition(condition.with_last_transition_time(now));
     }
-    (told != *namespace).then_some(told)
+    (*told != *namespace).then(|| told.into_object())
 }
 
 /// How long pods may still take to end; 0 when their time is over.
@@ -213,6 +178,8 @@ pub(super) fn grace_seconds(pods: &[Object], deleted: Instant, now: Instant) -> 
 
 #[cfg(test)]
 mod tests {
+    use fairlead_api::object::Map;
+
     use super::*;
     use crate::resources::{NAMESPACES, PODS};
 

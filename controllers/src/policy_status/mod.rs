@@ -16,7 +16,7 @@ use fairlead_api::gvk::{GroupVersion, GroupVersionKind};
 use fairlead_api::object::{Map, Object, Value};
 use fairlead_client::cache::Key;
 use fairlead_client::controller::{Context, Error, Next, Reconciler, Writer};
-use fairlead_client::rest::Client;
+use fairlead_client::rest::{Client, found};
 use fairlead_client::typed::Lister;
 use fairlead_typed::admissionregistration_v1::ValidatingAdmissionPolicy;
 
@@ -58,10 +58,7 @@ impl Documents<'_> {
     async fn schema(&mut self, kind: &GroupVersionKind) -> Result<Option<Map>, Error> {
         let version = kind.group_version();
         if !self.known.contains_key(&version) {
-            let document = match self.client.openapi(&version).await {
-                Err(error) if error.is_not_found() => None,
-                document => Some(document?),
-            };
+            let document = found(self.client.openapi(&version).await)?;
             self.known.insert(version.clone(), document);
         }
         Ok(self.known[&version].as_ref().and_then(|document| schema::of(document, kind)))

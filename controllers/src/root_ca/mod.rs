@@ -43,8 +43,8 @@ pub(crate) async fn run(context: Context, source: Option<Source>) -> Result<(), 
 ///
 /// # Errors
 /// When it cannot be read.
-pub(crate) async fn text(source: &Source) -> Result<String, crate::Error> {
-    let unusable = |source: BoxError| crate::Error::File { setting: "root-ca-file", source };
+pub(crate) async fn text(source: &Source) -> Result<String, fairlead_component::Error> {
+    let unusable = |source: BoxError| fairlead_component::Error::File { setting: "root-ca-file", source };
     let bytes = source.read().await.map_err(|error| unusable(error.into()))?;
     String::from_utf8(bytes).map_err(|error| unusable(error.into()))
 }

@@ -22,9 +22,7 @@ impl Signer {
 
     /// A token with these claims.
     pub(super) fn sign(&self, claims: &Value) -> Result<String, String> {
-        let mut payload = Vec::new();
-        json::encode_value(&mut payload, claims);
-        self.key.sign_jwt(&payload).map_err(|error| error.to_string())
+        self.key.sign_jwt(&json::to_vec(claims)).map_err(|error| error.to_string())
     }
 }
 

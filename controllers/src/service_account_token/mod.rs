@@ -12,7 +12,7 @@ use std::sync::Arc;
 use fairlead_api::object::Object;
 use fairlead_client::cache::Key;
 use fairlead_client::controller::{Context, Controller, Error, Next, Reconciler, Writer};
-use fairlead_client::rest::{Client, DeleteOptions, Propagation, Selection};
+use fairlead_client::rest::{Client, DeleteOptions, Propagation, Selection, found};
 use fairlead_client::typed::{Index, Lister};
 use fairlead_typed::core_v1::{Secret, ServiceAccount};
 
@@ -43,7 +43,7 @@ pub(crate) async fn run(context: Context, config: Arc<Config>) -> Result<(), cra
         );
         return Ok(());
     };
-    let unusable = |setting| move |source| crate::Error::File { setting, source };
+    let unusable = |setting| move |source| fairlead_component::Error::File { setting, source };
     let key = tokio::fs::read(key).await.map_err(|error| unusable("service-account-private-key-file")(error.into()))?;
     let signer = Signer::read(&key).map_err(unusable("service-account-private-key-file"))?;
     let ca = match &config.root_ca {
@@ -75,10 +75,7 @@ impl Reconciler for Tokens {
             Some(Action::Delete) => {
                 let options =
                     DeleteOptions { propagation: Some(Propagation::Background), ..DeleteOptions::of(&secret) };
-                match api.delete(secret.name(), &options).await {
-                    Err(error) if error.is_not_found() => {}
-                    deleted => drop(deleted?),
-                }
+                found(api.delete(secret.name(), &options).await)?;
             }
             None => {}
         }
@@ -93,10 +90,6 @@ impl Tokens {
         if let Some(known) = self.accounts.get(&key).filter(|known| is_for(secret, known)) {
             return Ok(Some(Object::clone(&known)));
         }
-        match client.api(&SERVICE_ACCOUNTS).within(key.namespace()).get(key.name()).await {
-            Ok(account) => Ok(Some(account)),
-            Err(error) if error.is_not_found() => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+        Ok(found(client.api(&SERVICE_ACCOUNTS).within(key.namespace()).get(key.name()).await)?)
     }
 }

@@ -1,19 +1,13 @@
 //! The controllers that work with node agents on volumes. The binder is in `fairlead-cluster`.
 
-use std::sync::Arc;
-
-use fairlead_client::controller::{Context, Error};
-use futures::future::BoxFuture;
+use fairlead_client::controller::Start;
 
 mod attach;
 mod expand;
 mod local;
 
-/// Runs a controller until shutdown.
-pub type Start = fn(Context, Arc<Settings>) -> BoxFuture<'static, Result<(), Error>>;
-
 /// The controllers, by the names that `--controllers` takes.
-pub const CONTROLLERS: &[(&str, Start)] = &[
+pub const CONTROLLERS: &[(&str, Start<Settings>)] = &[
     ("persistentvolume-attach-detach-controller", |context, settings| Box::pin(attach::run(context, settings))),
     ("persistentvolume-expander-controller", |context, _| Box::pin(expand::run(context))),
     ("local-volume-provisioner-controller", |context, _| Box::pin(local::run(context))),

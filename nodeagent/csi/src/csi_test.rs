@@ -262,7 +262,7 @@ async fn a_pod_that_ends_while_its_record_is_written_leaves_no_volume_in_use() {
     // On this runtime's one thread, the task that writes the record has been spawned by then and has not run.
     std::future::poll_fn(|context| {
         assert!(publish.as_mut().poll(context).is_pending());
-        if csi.0.volumes.lock().unwrap().is_empty() { Poll::Pending } else { Poll::Ready(()) }
+        if csi.0.volumes.lock().is_empty() { Poll::Pending } else { Poll::Ready(()) }
     })
     .await;
     drop(publish);

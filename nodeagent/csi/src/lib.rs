@@ -45,7 +45,7 @@ struct State {
     node: watch::Receiver<Option<Arc<Node>>>,
     drivers: watch::Sender<Drivers>,
     /// A driver gets one call at a time for each volume.
-    volumes: std::sync::Mutex<HashMap<String, Weak<Mutex<()>>>>,
+    volumes: fairlead_sync::Mutex<HashMap<String, Weak<Mutex<()>>>>,
     /// Held while a pod's record is written, which goes on when the call that began it is dropped.
     recording: Arc<Mutex<()>>,
     /// Held while `volumesInUse` is computed and written.

@@ -4,7 +4,7 @@
 //! it is attached, and until it is unstaged; the controller does the reverse, so it never detaches a volume under a mount.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use fairlead_client::typed::Api;
@@ -175,7 +175,7 @@ impl Csi {
 
     pub(crate) async fn lock(&self, record: &Record) -> Turn {
         let lock = {
-            let mut volumes = self.0.volumes.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut volumes = self.0.volumes.lock();
             volumes.retain(|_, lock| lock.strong_count() > 0);
             let slot = volumes.entry(record.unique_name()).or_default();
             let lock = Weak::upgrade(slot).unwrap_or_else(|| Arc::new(Mutex::new(())));

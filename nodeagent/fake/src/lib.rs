@@ -18,10 +18,11 @@ mod runtime;
 mod state;
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use fairlead_cri::{Error, label, v1};
+use fairlead_sync::Mutex;
 
 use crate::journal::Event;
 use crate::state::State;
@@ -87,7 +88,7 @@ impl FakeRuntime {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// The state, for one call of the runtime interface.

@@ -5,6 +5,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::Path;
 use std::process::Command;
 
+use fairlead_api::version::architecture;
 use serde_json::{Value, json};
 use tar::{EntryType, Header};
 
@@ -117,7 +118,7 @@ pub fn write_archive(path: &Path, image: &ArchiveImage) -> io::Result<()> {
         stop_signal: image.stop_signal.clone(),
     };
     let rootfs = json!({"type": "layers", "diff_ids": [layer["digest"]]});
-    let config = json!({"architecture": manifest::architecture(), "os": "linux", "config": config, "rootfs": rootfs});
+    let config = json!({"architecture": architecture(), "os": "linux", "config": config, "rootfs": rootfs});
     let config = add_blob("application/vnd.oci.image.config.v1+json", config.to_string().into_bytes());
     let document =
         json!({"schemaVersion": 2, "mediaType": manifest::OCI_MANIFEST, "config": config, "layers": [layer]});

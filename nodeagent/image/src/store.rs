@@ -8,10 +8,11 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
 use fairlead_files::{Durability, PRIVATE};
+use fairlead_sync::Mutex;
 
 use crate::digest::{Digest, Hashing};
 use crate::error::{Context, Result};
@@ -108,10 +109,6 @@ impl Store {
         Ok(store)
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The store's directory.
     pub fn root(&self) -> &Path {
         &self.0.root
@@ -127,17 +124,17 @@ impl Store {
 
     /// All images.
     pub fn list(&self) -> Vec<Arc<Image>> {
-        self.state().images.clone()
+        self.0.state.lock().images.clone()
     }
 
     /// An image by name, digest or ID.
     pub fn find(&self, name: &str) -> Option<Arc<Image>> {
-        self.state().find(name)
+        self.0.state.lock().find(name)
     }
 
     /// An image, with a lease on its layers.
     pub fn acquire(&self, name: &str) -> Option<(Arc<Image>, Lease)> {
-        let mut state = self.state();
+        let mut state = self.0.state.lock();
         let image = state.find(name)?;
         let lease = state.lease(&image.layers);
         Some((image, lease))
@@ -145,21 +142,21 @@ impl Store {
 
     /// Leases layers whether or not an image refers to them.
     pub fn lease(&self, layers: &[Digest]) -> Lease {
-        self.state().lease(layers)
+        self.0.state.lock().lease(layers)
     }
 
     /// Keeps the complete layers of an image for another attempt to pull it.
     pub(crate) fn keep_unfinished(&self, id: &Digest, lease: &Lease) {
-        self.state().unfinished.insert(id.clone(), (lease.clone(), Instant::now() + UNFINISHED_LIFETIME));
+        self.0.state.lock().unfinished.insert(id.clone(), (lease.clone(), Instant::now() + UNFINISHED_LIFETIME));
     }
 
     pub(crate) fn forget_unfinished(&self, id: &Digest) {
-        self.state().unfinished.remove(id);
+        self.0.state.lock().unfinished.remove(id);
     }
 
     /// Removes the layers of pulls that were not tried again in the ten minutes before `now`. Call it now and then.
     pub fn expire_unfinished_pulls(&self, now: Instant) -> Result<()> {
-        let expired = self.state().unfinished.extract_if(|_, (_, expiry)| *expiry <= now).count();
+        let expired = self.0.state.lock().unfinished.extract_if(|_, (_, expiry)| *expiry <= now).count();
         if expired > 0 { self.collect_garbage() } else { Ok(()) }
     }
 
@@ -198,9 +195,9 @@ impl Store {
         if let Err(error) = self.update(remove) {
             // On a full disk, removing the layers makes the space for the index. `open` ignores an image without its layers.
             tracing::warn!(%error, image = name, "failed to write the image index; removing the image's layers first");
-            self.state().images.retain(|other| other.id != image.id);
+            self.0.state.lock().images.retain(|other| other.id != image.id);
             self.collect_garbage()?;
-            return self.write_index(&self.0.writer.lock().unwrap_or_else(PoisonError::into_inner), None);
+            return self.write_index(&self.0.writer.lock(), None);
         }
         self.collect_garbage()
     }
@@ -219,7 +216,7 @@ impl Store {
         let operation = "failed to remove unused layers";
         let mut unused = Vec::new();
         {
-            let mut state = self.state();
+            let mut state = self.0.state.lock();
             state.leases.retain(|_, lock| lock.strong_count() > 0);
             let of_images = state.images.iter().flat_map(|image| stored_names(&image.layers));
             let held: HashSet<String> = of_images.chain(state.leases.keys().cloned()).collect();
@@ -302,13 +299,13 @@ impl Store {
     }
 
     fn update(&self, change: impl FnOnce(&mut Vec<Image>)) -> Result<()> {
-        let writer = self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let writer = self.0.writer.lock();
         let before = self.snapshot();
         let mut images = before.clone();
         change(&mut images);
         if images != before {
             self.write_index(&writer, Some(&images))?;
-            self.state().images = images.into_iter().map(Arc::new).collect();
+            self.0.state.lock().images = images.into_iter().map(Arc::new).collect();
         }
         Ok(())
     }

@@ -7,12 +7,12 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
+use fairlead_api::version::architecture;
 use serde_json::{Value, json};
 use tar::EntryType::{self, Directory, Link, Regular, Symlink};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::archive::write_tar;
-use crate::manifest::architecture;
 use crate::*;
 
 /// A tar stream with names that the tar crate's builder would reject. The text is the content or the link's target.

@@ -185,9 +185,7 @@ pub(crate) struct Destination {
 
 /// A top-level field as JSON.
 pub(crate) fn field_json(object: &Object, name: &str) -> Vec<u8> {
-    let mut json = Vec::new();
-    fairlead_api::json::encode_value(&mut json, object.fields.get(name).unwrap_or(&Value::Null));
-    json
+    fairlead_api::json::to_vec(object.fields.get(name).unwrap_or(&Value::Null))
 }
 
 /// Oldest first.

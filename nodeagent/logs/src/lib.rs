@@ -19,18 +19,12 @@ mod search;
 mod ship;
 mod worker;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 pub use archive::{Archive, Settings, Shortage};
 pub use cluster::control;
 pub use component_log::ComponentLog;
 pub use report::SetMetric;
 pub use search::search;
 pub use ship::{ship, ship_to};
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Nanoseconds since 1970.
 fn nanos(time: std::time::SystemTime) -> i64 {

@@ -1,15 +1,15 @@
 //! Counts, as metrics and as the report from which a destination's status is summed.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use fairlead_log_format::lines::Line;
+use fairlead_sync::Mutex;
 use serde::{Deserialize, Serialize};
 
+use crate::Archive;
 use crate::archive::Losses;
-use crate::{Archive, lock};
 
 const MESSAGE_BYTES_MAX: usize = 512;
 
@@ -58,7 +58,7 @@ impl Counters {
     }
 
     pub(crate) fn add_dropped(&self, reason: Reason, lines: u64) {
-        *lock(&self.dropped).entry(reason).or_default() += lines;
+        *self.dropped.lock().entry(reason).or_default() += lines;
     }
 }
 
@@ -116,7 +116,7 @@ impl Archive {
         ] {
             set(name, help, &[], value.load(Relaxed) as f64);
         }
-        for (reason, lines) in lock(dropped).iter() {
+        for (reason, lines) in dropped.lock().iter() {
             let help = "Lines that the node no longer has, shipped or not";
             set("fairlead_logs_deleted_lines_total", help, &[("reason", &format!("{reason:?}"))], *lines as f64);
         }

@@ -4,19 +4,20 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, HashSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use fairlead_api::selector::Labels;
 use fairlead_log_format::lines::Line;
 use fairlead_log_query::{Frame, HEARTBEAT, Query};
+use fairlead_sync::Mutex;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use regex::bytes::Regex;
 use tokio::sync::Semaphore;
 
 use crate::archive::{Cause, Content, Loss, Metadata, Piece, Source, Stream};
-use crate::{Archive, SECOND, blocking, lock, now};
+use crate::{Archive, SECOND, blocking, now};
 
 const QUERIES_MAX: usize = 128;
 const QUERIES_PER_NAMESPACE_MAX: usize = 32;
@@ -48,7 +49,7 @@ impl Default for Limits {
 
 impl Limits {
     fn admit(&self, query: &Arc<Query>) -> Result<(), String> {
-        let mut queries = lock(&self.queries);
+        let mut queries = self.queries.lock();
         queries.retain(|query| query.strong_count() > 0);
         let same = queries.iter().filter_map(Weak::upgrade).filter(|other| other.namespace == query.namespace).count();
         if same >= QUERIES_PER_NAMESPACE_MAX || queries.len() >= QUERIES_MAX {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use fairlead_client::controller::Context;
 use fairlead_client::rest::Client;
@@ -11,6 +11,7 @@ use fairlead_cni::{Attachment, BRIDGE_PREFIX, Error, PodRules, ROUTED_PREFIX, Re
 use fairlead_nft::{Interface, Table, delete_table};
 use fairlead_policy_rules::Enforcer;
 use fairlead_proxy::Proxy;
+use fairlead_sync::Mutex;
 use fairlead_typed::discovery_v1::EndpointSlice;
 use ipnet::IpNet;
 use tokio::sync::watch;
@@ -190,7 +191,7 @@ impl Network {
         };
         // The lock keeps this future `Send` for a function that is not `Sync`.
         let sandboxes = Mutex::new(sandboxes);
-        let sandboxes = || sandboxes.lock().unwrap_or_else(PoisonError::into_inner)();
+        let sandboxes = || sandboxes.lock()();
         let parts = async {
             tokio::join!(
                 self.keep_sysctls(&problems),

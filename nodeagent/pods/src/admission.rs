@@ -11,7 +11,7 @@ use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Node, Pod, Taint};
 
 use crate::config::security;
-use crate::shared::{Shared, Slot, Stage, Verdict, lock};
+use crate::shared::{Shared, Slot, Stage, Verdict};
 
 const CRITICAL_PRIORITY: i64 = 2_000_000_000;
 const NODE_READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -99,7 +99,7 @@ fn check_locally(shared: &Shared, pod: &Pod, is_static: bool) -> Result<(), Reje
         return Err(("PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS".into()));
     }
     if !is_critical(pod, is_static) {
-        check_pressure(pod, &lock(&shared.pressure))?;
+        check_pressure(pod, &shared.pressure.lock())?;
     }
     check_sysctls(pod, &shared.settings.allowed_unsafe_sysctls)?;
     if shared.settings.fake {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use fairlead_typed::Quantity;
 use fairlead_volume::Plugins;
 
-use crate::shared::{Shared, Slot, Stage, View, lock};
+use crate::shared::{Shared, Slot, Stage, View};
 
 const PERIOD: Duration = Duration::from_secs(30);
 
@@ -39,8 +39,8 @@ async fn check(shared: &Shared, plugins: &Plugins, slot: &Slot, sizes: &mut BTre
             }
         }
         match plugins.stats(volume).await {
-            Some(stats) => lock(&slot.claims).insert(name.clone(), (claim.clone(), stats)),
-            None => lock(&slot.claims).remove(name),
+            Some(stats) => slot.claims.lock().insert(name.clone(), (claim.clone(), stats)),
+            None => slot.claims.lock().remove(name),
         };
     }
 }

@@ -12,6 +12,7 @@ use fairlead_client::cache::InformerOptions;
 use fairlead_client::planted::{self, Bug};
 use fairlead_client::rest::Selection;
 use fairlead_client::typed::{Api, Cached, Delta, Informer, Lister};
+use fairlead_sync::Mutex;
 use fairlead_task::SpawnBoxed as _;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::Pod;
@@ -21,7 +22,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::relist::Listing;
-use crate::shared::{Desired, Shared, Slot, Stage, View, lock};
+use crate::shared::{Desired, Shared, Slot, Stage, View};
 use crate::{claims, files, manifest, mirror, report, resize, worker};
 
 struct Dispatcher<'a> {
@@ -190,7 +191,7 @@ impl Dispatcher<'_> {
             uid: pod.uid().into(),
             is_static,
             arrival: self.arrivals,
-            allocated: resize::as_reported(&pod).into(),
+            allocated: Mutex::new(resize::as_reported(&pod)),
             claims: Default::default(),
             desired: watch::Sender::new(Desired { pod, mirror: None, is_removed, eviction: None }),
             view: watch::Sender::new(View {
@@ -200,7 +201,7 @@ impl Dispatcher<'_> {
             wake: Notify::new(),
             deletion: Default::default(),
         });
-        lock(&self.shared.slots).insert(slot.uid.clone(), slot.clone());
+        self.shared.slots.lock().insert(slot.uid.clone(), slot.clone());
         self.shared.pod_added.notify_one();
         let shared = self.shared.clone();
         self.workers.spawn_boxed(async move {
@@ -221,7 +222,7 @@ impl Dispatcher<'_> {
 
     /// A source may have the UID again: a manifest was moved away and back, or the store was restored.
     fn retire(&mut self, slot: &Slot) {
-        lock(&self.shared.slots).remove(&slot.uid);
+        self.shared.slots.lock().remove(&slot.uid);
         slot.advance(Stage::Cleaned);
         if let Some(probes) = self.shared.probes.get() {
             probes.forget(&slot.pod());

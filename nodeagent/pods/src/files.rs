@@ -184,8 +184,7 @@ pub(crate) async fn maintain_logs(shared: &Shared) {
 
 /// A static pod's status is kept on the node, since its mirror may be out of reach at the next start.
 pub(crate) fn save_status(pod_directory: &Path, status: &PodStatus) -> io::Result<()> {
-    let mut bytes = Vec::new();
-    json::encode_value(&mut bytes, &Value::Map(status.as_map().clone()));
+    let bytes = json::to_vec(&Value::Map(status.as_map().clone()));
     let staged = pod_directory.join("status.new");
     fs::DirBuilder::new().recursive(true).mode(0o750).create(pod_directory)?;
     fairlead_files::replace(&pod_directory.join("status.json"), &staged, &bytes, DEFAULT_MODE, Durability::Unsynced)

@@ -26,7 +26,7 @@ async fn a_pod_starts_without_a_timer_and_with_one_write() {
     assert_eq!(types, ["PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled"]);
     assert_eq!(pod.status().observed_generation(), 1);
     assert_eq!(node.manager.container_id(pod.uid(), "c"), node.runtime.running("p", "c"));
-    assert!(node.manager.images_in_use().contains("app:1") && node.manager.health().is_ok());
+    assert!(node.manager.health().is_ok());
     node.assert_event("Pulling: Pulling image \"app:1\"");
 
     let calls = node.runtime.calls();

@@ -1,6 +1,6 @@
 //! The public face of the pod manager.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::settings::{Dependencies, Settings};
-use crate::shared::{ContainerView, SOURCE, Shared, Slot, Stage, Verdict, is_orphan, lock};
+use crate::shared::{ContainerView, SOURCE, Shared, Slot, Stage, Verdict, is_orphan};
 use crate::{dispatch, files, range, relist};
 
 const RELIST_AGE_MAX: Duration = Duration::from_secs(180);
@@ -133,11 +133,6 @@ impl PodManager {
         self.container(uid, container).and_then(|view| if previous { view.previous_log } else { Some(view.log) })
     }
 
-    /// The runtime's ID of a pod's running sandbox.
-    pub fn sandbox_id(&self, uid: &str) -> Option<String> {
-        self.slot(uid)?.view.borrow().sandbox_id.clone()
-    }
-
     /// Fails a pod as `Evicted`, and returns once its containers have stopped. False if there is no such pod.
     pub async fn evict(&self, uid: &str, message: &str, grace: Duration) -> bool {
         self.fail(uid, message, grace, true).await
@@ -170,7 +165,7 @@ impl PodManager {
     pub fn claim_usage(&self, uid: &str) -> BTreeMap<String, (String, VolumeStats)> {
         self.slot(uid)
             .filter(|slot| slot.stage() < Stage::Stopped)
-            .map(|slot| lock(&slot.claims).clone())
+            .map(|slot| slot.claims.lock().clone())
             .unwrap_or_default()
     }
 
@@ -197,21 +192,6 @@ impl PodManager {
     /// The results of probes, in Prometheus' text format.
     pub fn probe_metrics(&self) -> String {
         self.0.probes.get().map(crate::metrics::Probes::text).unwrap_or_default()
-    }
-
-    /// The names and IDs of the images that the node's pods need or were started from.
-    pub fn images_in_use(&self) -> BTreeSet<String> {
-        let mut images = BTreeSet::new();
-        for slot in self.0.slots() {
-            if slot.stage() == Stage::Cleaned {
-                continue;
-            }
-            if slot.stage() < Stage::Stopped {
-                images.extend(slot.pod().spec().all_containers().map(|container| container.image().to_owned()));
-            }
-            images.extend(slot.view.borrow().containers.iter().flat_map(|view| view.images.clone()));
-        }
-        images
     }
 
     /// Frees disk space by removing exited containers with their logs: all of a finished pod, and all but the latest instances
@@ -241,7 +221,7 @@ impl PodManager {
     /// Sets the node's pressure conditions, under which new pods are rejected.
     pub fn set_pressure(&self, memory: bool, disk: bool, pid: bool) {
         let conditions = [(memory, "MemoryPressure"), (disk, "DiskPressure"), (pid, "PIDPressure")];
-        *lock(&self.0.pressure) = conditions.into_iter().filter_map(|(holds, name)| holds.then_some(name)).collect();
+        *self.0.pressure.lock() = conditions.into_iter().filter_map(|(holds, name)| holds.then_some(name)).collect();
     }
 
     /// Whether the runtime's containers were listed in the last three minutes.
@@ -249,7 +229,7 @@ impl PodManager {
     /// # Errors
     /// The message for the Node's `Ready` condition.
     pub fn health(&self) -> Result<(), String> {
-        let age = lock(&self.0.last_relist).map(|at| at.elapsed());
+        let age = self.0.last_relist.lock().map(|at| at.elapsed());
         match age {
             None => Err("PLEG is not healthy: pleg has yet to be successful".into()),
             Some(age) if age > RELIST_AGE_MAX => {

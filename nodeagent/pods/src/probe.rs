@@ -1,10 +1,11 @@
 //! Probes and lifecycle hooks of one running container.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::typed::Cached;
 use fairlead_cri::Error;
+use fairlead_sync::Mutex;
 use fairlead_typed::core_v1::{Container, LifecycleHandler, Pod, Probe};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -12,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::config::env::expand_all;
 use crate::metrics::Probes;
-use crate::shared::{Shared, lock, seconds};
+use crate::shared::{Shared, seconds};
 use crate::{handler, plan};
 
 /// Events have room for little more.
@@ -210,7 +211,7 @@ impl Prober {
     }
 
     pub(crate) fn results(&self) -> Results {
-        *lock(&self.results)
+        *self.results.lock()
     }
 }
 
@@ -220,10 +221,10 @@ async fn run(target: Target, results: Arc<Mutex<Results>>, age: Duration, ending
     let first =
         |probe: &Probe, least: Duration| begun + seconds(probe.initial_delay_seconds()).max(least).saturating_sub(age);
     let update = |change: &(dyn Fn(&mut Results) + Sync)| {
-        change(&mut lock(&results));
+        change(&mut results.lock());
         target.shared.wake(target.pod.uid());
     };
-    let is_started = lock(&results).is_started;
+    let is_started = results.lock().is_started;
     // A probe that can kill the container gives it one period to come up.
     if let Some(probe) = container.startup_probe().filter(|_| !is_started) {
         let mut next = first(probe, period(probe));
@@ -241,7 +242,7 @@ async fn run(target: Target, results: Arc<Mutex<Results>>, age: Duration, ending
     let readiness = async {
         let Some(probe) = container.readiness_probe() else { return };
         let mut next = first(probe, SETTLING_TIME);
-        let is_ready = lock(&results).is_ready;
+        let is_ready = results.lock().is_ready;
         if !is_ready
             && probe.success_threshold() <= 1
             && target.succeeds_early(probe, first(probe, Duration::ZERO), next).await
@@ -250,7 +251,7 @@ async fn run(target: Target, results: Arc<Mutex<Results>>, age: Duration, ending
             next = Instant::now() + period(probe);
         }
         loop {
-            let current = lock(&results).is_ready;
+            let current = results.lock().is_ready;
             let is_ready = target.until_change("Readiness", probe, &mut next, Some(current)).await;
             update(&|it| it.is_ready = is_ready);
         }

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::metrics::WORKERS;
-use crate::shared::{SOURCE, Shared, lock};
+use crate::shared::{SOURCE, Shared};
 
 const WITHOUT_EVENTS: Duration = Duration::from_secs(1);
 const WITH_EVENTS: Duration = Duration::from_secs(10);
@@ -52,7 +52,7 @@ async fn list(shared: &Shared) -> Result<Listing, Error> {
 }
 
 fn publish(shared: &Shared, published: &watch::Sender<Option<Listing>>, listing: Listing) {
-    if let Some(last) = lock(&shared.last_relist).replace(Instant::now()) {
+    if let Some(last) = shared.last_relist.lock().replace(Instant::now()) {
         WORKERS.relist_interval.observe(last.elapsed().as_secs_f64());
     }
     published.send_if_modified(|last| {
@@ -85,7 +85,7 @@ pub(crate) async fn run(shared: &Shared, published: watch::Sender<Option<Listing
         has_events &= is_healthy;
         let listed_at = Instant::now();
         loop {
-            let can_wait = is_healthy && (has_events || lock(&shared.slots).is_empty());
+            let can_wait = is_healthy && (has_events || shared.slots.lock().is_empty());
             tokio::select! {
                 () = sleep_until(listed_at + if can_wait { with_events } else { WITHOUT_EVENTS }) => break,
                 () = shared.pod_added.notified() => {}

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use fairlead_cause::Cause;
@@ -13,6 +13,7 @@ use fairlead_client::rest::Client;
 use fairlead_client::typed::{Api, Cached, Informer};
 use fairlead_cri::Runtime;
 use fairlead_csi::VolumeStats;
+use fairlead_sync::Mutex;
 use fairlead_typed::core_v1::{Node, Pod, PodStatus, Service};
 use fairlead_volume::{MountedVolumes, Plugins, SourceCache};
 use tokio::sync::{Notify, Semaphore, watch};
@@ -27,10 +28,6 @@ use crate::settings::{Dependencies, Settings};
 pub(crate) const SOURCE: &str = "kubernetes.io/config.source";
 
 const PARALLEL_PULLS: usize = 5;
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// A duration from a count of seconds in an object, small enough to add to any time.
 pub(crate) fn seconds(count: i64) -> Duration {
@@ -89,7 +86,6 @@ pub(crate) struct ContainerView {
     pub(crate) is_running: bool,
     pub(crate) log: PathBuf,
     pub(crate) previous_log: Option<PathBuf>,
-    pub(crate) images: [String; 2],
 }
 
 /// What a worker has found.
@@ -100,7 +96,6 @@ pub(crate) struct View {
     pub(crate) status: Option<Arc<PodStatus>>,
     /// Work is in flight that will change the status again.
     pub(crate) is_busy: bool,
-    pub(crate) sandbox_id: Option<String>,
     pub(crate) containers: Vec<Arc<ContainerView>>,
     /// Set while all its volumes are mounted.
     pub(crate) volumes: Option<Arc<MountedVolumes>>,
@@ -133,7 +128,7 @@ impl Slot {
     }
 
     pub(crate) fn allocated(&self) -> Cached<Pod> {
-        lock(&self.allocated).clone()
+        self.allocated.lock().clone()
     }
 
     pub(crate) fn is_removed(&self) -> bool {
@@ -244,11 +239,11 @@ impl Shared {
     }
 
     pub(crate) fn slots(&self) -> Vec<Arc<Slot>> {
-        lock(&self.slots).values().cloned().collect()
+        self.slots.lock().values().cloned().collect()
     }
 
     pub(crate) fn slot(&self, uid: &str) -> Option<Arc<Slot>> {
-        lock(&self.slots).get(uid).cloned()
+        self.slots.lock().get(uid).cloned()
     }
 
     pub(crate) fn wake(&self, uid: &str) {

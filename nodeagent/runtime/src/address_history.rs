@@ -10,7 +10,7 @@ use std::path::Path;
 use fairlead_files::{DEFAULT_MODE, Durability};
 
 use crate::node::Node;
-use crate::support::{Context as _, blocking, lock};
+use crate::support::{Context as _, blocking};
 
 const FILE: &str = "address-history";
 const BYTES_MAX: u64 = 1 << 20;
@@ -34,7 +34,7 @@ impl Node {
     /// Returns once all addresses that were allocated so far are on disk. Pods that start together share a write.
     pub(crate) async fn store_address_history(&self) {
         let mut stored = self.stored_addresses.clone().lock_owned().await;
-        let history = lock(&self.state).veth.as_ref().map(|veth| veth.ranges.history().to_vec());
+        let history = self.state.lock().veth.as_ref().map(|veth| veth.ranges.history().to_vec());
         let Some(history) = history.filter(|history| *history != *stored) else { return };
         let directory = self.state_dir.clone();
         // The lock moves into the task, which outlives a cancelled call.

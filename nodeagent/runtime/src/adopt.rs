@@ -15,7 +15,7 @@ use crate::channel::Channel;
 use crate::node::Node;
 use crate::protocol::{self, Request};
 use crate::sandbox::{RETRY_DELAY, Sandbox, has_exited};
-use crate::support::{Context, Result, lock};
+use crate::support::{Context, Result};
 
 /// How long the agent's start waits for a shim to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -23,7 +23,7 @@ const SEARCH_DELAY: Duration = Duration::from_secs(1);
 
 /// The pidfd of the sandbox's shim, or `None` if it has exited.
 fn find_shim(sandbox: &Sandbox) -> io::Result<Option<OwnedFd>> {
-    let number = lock(&sandbox.record).shim_pid;
+    let number = sandbox.record.lock().shim_pid;
     let Some(pid) = number.try_into().ok().and_then(Pid::from_raw) else { return Ok(None) };
     let process = match pidfd_open(pid, PidfdFlags::empty()) {
         // The last two mean that a thread has the number now.
@@ -57,7 +57,7 @@ impl Node {
             sleep(SEARCH_DELAY).await;
         };
         let Some(process) = found.map(Arc::new) else { return self.clean_up_shim(sandbox).await };
-        *lock(&sandbox.shim) = Some(process.clone());
+        *sandbox.shim.lock() = Some(process.clone());
         let (node, own) = (self.clone(), sandbox.clone());
         let connecting = async move { node.reconnect(&own, &process).await };
         let connecting = fairlead_task::spawn(self.closed.clone().run_until_cancelled_owned(connecting));

@@ -2,13 +2,14 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use fairlead_cri::Error;
 use fairlead_cri::v1::{self, ContainerState, NamespaceMode};
 use fairlead_image::{Digest, Image, Lease};
+use fairlead_sync::Mutex;
 use prost::Message;
 use tokio::sync::watch;
 
@@ -20,7 +21,7 @@ use crate::protocol::{LAUNCH_FILE, Launch, ROOTFS, Request, Response, Status};
 use crate::sandbox::Sandbox;
 use crate::spec::{self, PidNamespace};
 use crate::support::{
-    Context, Result, blocking, create_private_directory, disk_usage, failed, lock, new_id, now, remove_directory,
+    Context, Result, blocking, create_private_directory, disk_usage, failed, new_id, now, remove_directory,
     replace_file,
 };
 
@@ -95,7 +96,7 @@ impl Container {
     }
 
     pub(crate) fn is_complete(&self) -> bool {
-        lock(&self.user).is_some()
+        self.user.lock().is_some()
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -126,7 +127,7 @@ impl Container {
         // The state is read first, so the details are never older than it.
         let state = self.state().into();
         let Status { started_at, finished_at, exit_code, reason, message, .. } = self.status();
-        let user = Some(v1::ContainerUser { linux: lock(&self.user).clone() });
+        let user = Some(v1::ContainerUser { linux: self.user.lock().clone() });
         v1::ContainerStatus {
             state,
             started_at,
@@ -142,7 +143,7 @@ impl Container {
     pub(crate) fn stats(&self) -> Option<v1::ContainerStats> {
         self.require_running().ok()?;
         let (cpu, memory) = self.cgroup.usage()?;
-        let mut usage = lock(&self.usage);
+        let mut usage = self.usage.lock();
         usage.take_if(|(measured, _)| measured.elapsed() > USAGE_LIFETIME);
         let (_, writable_layer) =
             usage.get_or_insert_with(|| (Instant::now(), disk_usage(&self.directory.join("upper"))));
@@ -250,7 +251,7 @@ impl Container {
         let supplemental_groups = user.groups.into_iter().map(i64::from).collect();
         let user = v1::LinuxContainerUser { uid: user.uid.into(), gid: user.gid.into(), supplemental_groups };
         replace_file(&self.directory.join(USER), &user.encode_to_vec())?;
-        *lock(&self.user) = Some(user);
+        *self.user.lock() = Some(user);
         Ok(())
     }
 }
@@ -262,7 +263,7 @@ fn new_record(
     volumes: &[(Arc<Image>, Lease)],
 ) -> Result<Record> {
     let layers_of = |image: &Image| image.layers.iter().map(Digest::to_string).collect::<Vec<_>>();
-    let log_directory = lock(&sandbox.record).config.log_directory.clone();
+    let log_directory = sandbox.record.lock().config.log_directory.clone();
     let has_log = !log_directory.is_empty() && !config.log_path.is_empty();
     let log_path = has_log
         .then(|| std::path::absolute(Path::new(&log_directory).join(&config.log_path)))
@@ -322,7 +323,7 @@ impl Node {
             Arc::new(Container::load(self, sandbox.clone(), new_record(&sandbox, &config, &image, &volumes)?));
         let id = container.record.status.id.clone();
         {
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             let is_same = |other: &&Arc<Container>| {
                 other.sandbox.id == sandbox.id && other.record.status.metadata == config.metadata
             };
@@ -347,7 +348,7 @@ impl Node {
     fn pid_namespace(&self, sandbox: &Sandbox, config: &v1::ContainerConfig) -> Result<PidNamespace> {
         let context = config.linux.as_ref().and_then(|linux| linux.security_context.as_ref());
         let options = context.and_then(|context| context.namespace_options.clone()).unwrap_or_default();
-        let pause = lock(&sandbox.record).pause_pid;
+        let pause = sandbox.record.lock().pause_pid;
         match options.pid() {
             NamespaceMode::Node => Ok(PidNamespace::Node),
             NamespaceMode::Pod if pause != 0 => Ok(PidNamespace::Of(pause)),
@@ -442,7 +443,7 @@ impl Node {
             drop(container.sandbox.call(Request::Forget { id: id.clone() }).await);
         }
         let (bundle, directory, images) = (container.bundle.clone(), container.directory.clone(), self.images.clone());
-        let leases = std::mem::take(&mut *lock(&container.leases));
+        let leases = std::mem::take(&mut *container.leases.lock());
         let may_be_last_user = leases.len() > 1 || images.find(&container.record.status.image_id).is_none();
         blocking(move || {
             // From here on, a crash leaves an incomplete container, which the next start removes.
@@ -452,7 +453,7 @@ impl Node {
             if may_be_last_user { images.collect_garbage().map_err(crate::images::error) } else { Ok(()) }
         })
         .await?;
-        lock(&self.state).containers.remove(id);
+        self.state.lock().containers.remove(id);
         Ok(())
     }
 }

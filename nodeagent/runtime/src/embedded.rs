@@ -10,7 +10,7 @@ use tokio::sync::broadcast;
 
 use crate::node::Node;
 use crate::protocol::Request;
-use crate::support::{Context, Result, blocking, disk_usage, lock, now, unsupported};
+use crate::support::{Context, Result, blocking, disk_usage, now, unsupported};
 use crate::{Settings, images, streams};
 
 /// A container runtime that needs nothing installed. Pods go on running when it is dropped.
@@ -157,7 +157,7 @@ impl Runtime for Embedded {
 
     async fn list_sandboxes(&self, labels: &Labels) -> Result<Vec<v1::PodSandbox>> {
         let mut sandboxes = self.node.sandboxes();
-        sandboxes.retain(|sandbox| sandbox.is_complete() && matches(&lock(&sandbox.record).config.labels, labels));
+        sandboxes.retain(|sandbox| sandbox.is_complete() && matches(&sandbox.record.lock().config.labels, labels));
         let summarise =
             |v1::PodSandboxStatus { id, metadata, state, created_at, labels, annotations, runtime_handler, .. }| {
                 v1::PodSandbox { id, metadata, state, created_at, labels, annotations, runtime_handler }
@@ -279,7 +279,7 @@ impl Runtime for Embedded {
         blocking(move || {
             // Layers never change, so the store is walked again only when its images do.
             let images: Vec<_> = node.images.list().iter().map(|image| image.id.clone()).collect();
-            let mut cache = lock(&node.image_usage);
+            let mut cache = node.image_usage.lock();
             cache.take_if(|(measured, _)| *measured != images);
             let (_, usage) = cache.get_or_insert_with(|| (images, disk_usage(node.images.root())));
             Ok(v1::FilesystemUsage { timestamp: now(), ..usage.clone() })

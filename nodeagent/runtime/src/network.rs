@@ -15,7 +15,7 @@ use fairlead_nft::Protocol;
 
 use crate::node::{Node, State};
 use crate::sandbox::{Sandbox, has_exited};
-use crate::support::{Context, Result, failed, lock, unsupported};
+use crate::support::{Context, Result, failed, unsupported};
 
 const NO_POD_CIDR: &str = "the node has no pod CIDR; the controller manager assigns one if it has --allocate-node-cidrs and a --cluster-cidr with room";
 
@@ -41,7 +41,7 @@ fn host_ports(config: &v1::PodSandboxConfig) -> Result<Vec<HostPort>> {
 
 impl Sandbox {
     fn describe_network(&self) -> fairlead_cni::Sandbox {
-        let (v1::PodSandboxMetadata { namespace, name, uid, .. }, record) = (self.metadata(), lock(&self.record));
+        let (v1::PodSandboxMetadata { namespace, name, uid, .. }, record) = (self.metadata(), self.record.lock());
         let addresses = record.addresses.iter().filter_map(|address| address.parse().ok()).collect();
         let host_ports = host_ports(&record.config).unwrap_or_default();
         fairlead_cni::Sandbox { id: self.id.clone(), namespace, name, uid, addresses, host_ports }
@@ -49,7 +49,7 @@ impl Sandbox {
 
     /// Keeps the network namespace alive after the shim, for the plugins that clean it up.
     pub(crate) fn hold_network_namespace(&self) -> Option<File> {
-        let pid = Some(lock(&self.record)).filter(|record| !record.plugins.is_empty())?.shim_pid;
+        let pid = Some(self.record.lock()).filter(|record| !record.plugins.is_empty())?.shim_pid;
         let shim = self.require_ready().ok()?;
         File::open(format!("/proc/{pid}/ns/net")).ok().filter(|_| !has_exited(&shim))
     }
@@ -67,7 +67,7 @@ impl Node {
             veth.prepare().await.map_err(error)?;
         }
         {
-            let current = &mut lock(&self.state).veth;
+            let current = &mut self.state.lock().veth;
             if current.as_ref().is_none_or(|current| current.ranges.cidrs() != veth.ranges.cidrs()) {
                 *current = Some(veth);
             }
@@ -82,13 +82,13 @@ impl Node {
             Attachment::Plugins { conf_dir, bin_dirs } => {
                 PluginList::load(conf_dir).and_then(|plugins| plugins.check(bin_dirs, false)).err().map(|error| error.0)
             }
-            _ => lock(&self.state).veth.is_none().then(|| NO_POD_CIDR.to_owned()),
+            _ => self.state.lock().veth.is_none().then(|| NO_POD_CIDR.to_owned()),
         }
     }
 
     /// Fails if a new sandbox would take a port from a process of the node. Running sandboxes are never checked again.
     pub(crate) async fn check_host_ports(&self, config: &v1::PodSandboxConfig) -> Result<()> {
-        let cidrs: Vec<_> = lock(&self.state).veth.iter().flat_map(|veth| veth.ranges.cidrs()).copied().collect();
+        let cidrs: Vec<_> = self.state.lock().veth.iter().flat_map(|veth| veth.ranges.cidrs()).copied().collect();
         // Plugins choose the pod's address families themselves.
         let has_plugins = matches!(self.network.attachment, Attachment::Plugins { .. });
         let is_mapped =
@@ -98,14 +98,14 @@ impl Node {
 
     /// Notes in a new sandbox's record what it takes from the network.
     pub(crate) fn reserve_network(&self, state: &mut State, sandbox: &Sandbox) -> Result<()> {
-        let ports = host_ports(&lock(&sandbox.record).config)?;
+        let ports = host_ports(&sandbox.record.lock().config)?;
         if let Attachment::Plugins { conf_dir, bin_dirs } = &self.network.attachment {
             let plugins = PluginList::load(conf_dir).map_err(error)?;
             plugins.check(bin_dirs, !ports.is_empty()).map_err(error)?;
             if plugins.needs_ranges() && state.veth.is_none() {
                 return failed(format!("the pod network is not ready: {NO_POD_CIDR}"));
             }
-            let mut record = lock(&sandbox.record);
+            let mut record = sandbox.record.lock();
             record.plugin_ranges =
                 state.veth.iter().flat_map(|veth| veth.ranges.cidrs()).map(ToString::to_string).collect();
             plugins.text().clone_into(&mut record.plugins);
@@ -118,7 +118,7 @@ impl Node {
             return failed(format!("the pod network is not ready: {NO_POD_CIDR}"));
         };
         let addresses = veth.ranges.allocate(&taken).map_err(error)?;
-        lock(&sandbox.record).addresses = addresses.iter().map(IpAddr::to_string).collect();
+        sandbox.record.lock().addresses = addresses.iter().map(IpAddr::to_string).collect();
         Ok(())
     }
 
@@ -133,7 +133,7 @@ impl Node {
         // The plugins are read before the addresses, because `detach` clears both.
         let mut sandboxes = self.sandboxes();
         sandboxes.retain(|sandbox| sandbox.require_ready().is_ok());
-        sandboxes.retain(|sandbox| lock(&sandbox.record).plugins.is_empty());
+        sandboxes.retain(|sandbox| sandbox.record.lock().plugins.is_empty());
         let described = sandboxes.iter().map(|sandbox| sandbox.describe_network());
         described.filter(|sandbox| !sandbox.addresses.is_empty()).collect()
     }
@@ -166,12 +166,12 @@ impl Node {
             let guard = sandbox.changing.try_read().ok()?;
             let shim = sandbox.require_ready().ok().filter(|shim| !has_exited(shim))?;
             let described = Some(sandbox.describe_network()).filter(|described| !described.addresses.is_empty())?;
-            let pid = Some(lock(&sandbox.record)).filter(|record| record.plugins.is_empty())?.shim_pid;
+            let pid = Some(sandbox.record.lock()).filter(|record| record.plugins.is_empty())?.shim_pid;
             sandbox.is_complete().then_some((guard, (described, pid, shim)))
         });
         let (_guards, settled): (Vec<_>, Vec<_>) = settled.unzip();
         let has_plugins = matches!(self.network.attachment, Attachment::Plugins { .. });
-        let veth = lock(&self.state).veth.clone().filter(|_| !settled.is_empty() && !has_plugins);
+        let veth = self.state.lock().veth.clone().filter(|_| !settled.is_empty() && !has_plugins);
         let Some(veth) = veth else { return Vec::new() };
         veth.repair(&settled).await.unwrap_or_else(|error| vec![error])
     }
@@ -183,7 +183,7 @@ impl Node {
 
     /// The plugins that the sandbox's record names, with their directories.
     fn plugins_of(sandbox: &Sandbox) -> Result<Option<(PluginList, Vec<PathBuf>)>> {
-        let record = lock(&sandbox.record);
+        let record = sandbox.record.lock();
         let plugins = Some(&record.plugins).filter(|text| !text.is_empty()).map(|text| PluginList::parse(text));
         let plugins = plugins.transpose().map_err(error)?;
         Ok(plugins.map(|plugins| (plugins, record.plugin_dirs.iter().map(PathBuf::from).collect())))
@@ -191,7 +191,7 @@ impl Node {
 
     /// Does nothing for a sandbox in the node's network namespace.
     pub(crate) async fn attach(&self, sandbox: &Sandbox, shim_pid: u32) -> Result<()> {
-        let (described, veth) = (sandbox.describe_network(), lock(&self.state).veth.clone());
+        let (described, veth) = (sandbox.describe_network(), self.state.lock().veth.clone());
         if let Some((plugins, bin_dirs)) = Node::plugins_of(sandbox)? {
             let namespace = &format!("/proc/{shim_pid}/ns/net");
             let ranges = veth.as_ref().map_or(&[][..], |veth| veth.ranges.cidrs());
@@ -217,8 +217,8 @@ impl Node {
             let path = |file: &File| format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd());
             let namespace = &namespace.as_ref().map(path).unwrap_or_default();
             let ranges: Vec<_> =
-                lock(&sandbox.record).plugin_ranges.iter().filter_map(|range| range.parse().ok()).collect();
-            let result = lock(&sandbox.record).plugin_result.clone();
+                sandbox.record.lock().plugin_ranges.iter().filter_map(|range| range.parse().ok()).collect();
+            let result = sandbox.record.lock().plugin_result.clone();
             let invocation = Invocation { sandbox: &described, namespace, ranges: &ranges, bin_dirs: &bin_dirs };
             plugins.delete(invocation, &result).await.map_err(error)?;
         } else if described.addresses.is_empty() {

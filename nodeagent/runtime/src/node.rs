@@ -8,11 +8,12 @@ use std::ffi::OsString;
 use std::fs;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use fairlead_cni::{HostPorts, Veth};
 use fairlead_cri::{Error, Event, v1};
 use fairlead_image::{Digest, Store};
+use fairlead_sync::Mutex;
 use tokio::sync::{Semaphore, broadcast};
 use tokio_util::sync::CancellationToken;
 
@@ -20,7 +21,7 @@ use crate::Settings;
 use crate::cgroup::Cgroup;
 use crate::container::Container;
 use crate::sandbox::Sandbox;
-use crate::support::{Context, Result, blocking, create_private_directory, failed, is_id, lock, remove_directory};
+use crate::support::{Context, Result, blocking, create_private_directory, failed, is_id, remove_directory};
 
 pub(crate) const RECORD: &str = "record";
 const MAX_EXECS: usize = 1024;
@@ -137,7 +138,7 @@ impl Node {
                 None => remove_directory(&node.state_dir.join("containers").join(id))?,
             }
         }
-        *lock(&node.state) = state;
+        *node.state.lock() = state;
         node.images.collect_garbage().map_err(crate::images::error)?;
         for archive in &settings.image_archives {
             node.images.import(archive).map_err(crate::images::error)?;
@@ -167,11 +168,11 @@ impl Node {
     pub(crate) async fn remove_all(self: &Arc<Self>) -> Result<()> {
         let sandboxes = self.sandboxes();
         let results = futures::future::join_all(sandboxes.iter().map(|sandbox| self.remove_sandbox(sandbox))).await;
-        let veth = lock(&self.state).veth.take();
+        let veth = self.state.lock().veth.take();
         if let Some(veth) = veth {
             veth.remove().await.map_err(crate::network::error)?;
         }
-        let (ancestors, root) = (std::mem::take(&mut lock(&self.state).cgroup_ancestors), self.cgroups.clone());
+        let (ancestors, root) = (std::mem::take(&mut self.state.lock().cgroup_ancestors), self.cgroups.clone());
         blocking(move || {
             ancestors.iter().rev().for_each(|path| root.child(path).remove_if_empty());
             results.into_iter().collect()
@@ -180,23 +181,24 @@ impl Node {
     }
 
     pub(crate) fn sandboxes(&self) -> Vec<Arc<Sandbox>> {
-        lock(&self.state).sandboxes.values().cloned().collect()
+        self.state.lock().sandboxes.values().cloned().collect()
     }
 
     pub(crate) fn containers(&self) -> Vec<Arc<Container>> {
-        lock(&self.state).containers.values().filter(|container| container.is_complete()).cloned().collect()
+        self.state.lock().containers.values().filter(|container| container.is_complete()).cloned().collect()
     }
 
     pub(crate) fn containers_of(&self, sandbox: &Sandbox) -> Vec<Arc<Container>> {
-        lock(&self.state).containers.values().filter(|container| container.sandbox.id == sandbox.id).cloned().collect()
+        self.state.lock().containers.values().filter(|container| container.sandbox.id == sandbox.id).cloned().collect()
     }
 
     pub(crate) fn sandbox(&self, id: &str) -> Result<Arc<Sandbox>> {
-        lock(&self.state).sandboxes.get(id).cloned().ok_or_else(|| Error::NotFound(format!("sandbox {id:?} not found")))
+        self.state.lock().sandboxes.get(id).cloned().ok_or_else(|| Error::NotFound(format!("sandbox {id:?} not found")))
     }
 
     pub(crate) fn container(&self, id: &str) -> Result<Arc<Container>> {
-        lock(&self.state)
+        self.state
+            .lock()
             .containers
             .get(id)
             .cloned()

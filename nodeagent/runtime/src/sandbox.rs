@@ -5,10 +5,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use fairlead_cni::netlink::in_namespace;
 use fairlead_cri::v1::{self, NamespaceMode};
+use fairlead_sync::Mutex;
 use prost::Message;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
@@ -20,7 +21,7 @@ use crate::node::{Node, RECORD};
 use crate::protocol::{self, Request, Response, SOCKET, Setup};
 use crate::spec::{self, security};
 use crate::support::{
-    Context, Result, blocking, create_private_directory, failed, lock, new_id, now, remove_directory, replace_file,
+    Context, Result, blocking, create_private_directory, failed, new_id, now, remove_directory, replace_file,
 };
 use crate::user_namespace::{self, UserNamespace};
 use crate::{cgroup, mount, network};
@@ -141,24 +142,24 @@ impl Sandbox {
     }
 
     pub(crate) fn metadata(&self) -> v1::PodSandboxMetadata {
-        lock(&self.record).config.metadata.clone().unwrap_or_default()
+        self.record.lock().config.metadata.clone().unwrap_or_default()
     }
 
     pub(crate) fn is_complete(&self) -> bool {
-        lock(&self.record).complete
+        self.record.lock().complete
     }
 
     pub(crate) fn require_ready(&self) -> Result<Arc<OwnedFd>> {
-        lock(&self.shim).clone().map_or_else(|| failed(format!("sandbox {:?} is not running", self.id)), Ok)
+        self.shim.lock().clone().map_or_else(|| failed(format!("sandbox {:?} is not running", self.id)), Ok)
     }
 
     pub(crate) fn status(&self) -> v1::PodSandboxStatus {
-        let state = if lock(&self.shim).is_some() {
+        let state = if self.shim.lock().is_some() {
             v1::PodSandboxState::SandboxReady
         } else {
             v1::PodSandboxState::SandboxNotready
         };
-        let record = lock(&self.record);
+        let record = self.record.lock();
         let mut addresses = record.addresses.iter().cloned();
         let ip = addresses.next().unwrap_or_default();
         v1::PodSandboxStatus {
@@ -180,7 +181,7 @@ impl Sandbox {
     }
 
     pub(crate) fn pod(&self) -> Result<spec::Pod> {
-        let record = lock(&self.record);
+        let record = self.record.lock();
         let own_ipc = namespaces(&record.config).ipc() != NamespaceMode::Node;
         Ok(spec::Pod {
             users: UserNamespace::requested(&namespaces(&record.config), &self.run_dir)?,
@@ -197,10 +198,10 @@ impl Sandbox {
     }
 
     pub(crate) fn update(&self, change: impl FnOnce(&mut Record)) -> Result<()> {
-        let mut record = lock(&self.record).clone();
+        let mut record = self.record.lock().clone();
         change(&mut record);
         replace_file(&self.directory.join(RECORD), &record.encode_to_vec())?;
-        *lock(&self.record) = record;
+        *self.record.lock() = record;
         Ok(())
     }
 
@@ -281,7 +282,7 @@ impl Node {
 
     /// Reserves the sandbox's name and addresses.
     fn admit(&self, sandbox: &Arc<Sandbox>, metadata: &v1::PodSandboxMetadata, own_network: bool) -> Result<()> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if let Some(other) = state.sandboxes.values().find(|other| other.metadata() == *metadata) {
             return failed(format!(
                 "attempt {} of the pod {:?} is reserved for the sandbox {:?}",
@@ -311,7 +312,7 @@ impl Node {
             let listener = protocol::listen(&own.run_dir, SOCKET, rustix::net::SocketType::SEQPACKET)
                 .context("failed to create the shim's socket")?;
             let pid = node.spawn_helper("serve", &own.id, listener)?;
-            *lock(&own.shim) = open_process(pid);
+            *own.shim.lock() = open_process(pid);
             own.update(|record| record.shim_pid = pid)?;
             own.write_files(&config)?;
             if own_ipc {
@@ -341,7 +342,7 @@ impl Node {
 
     /// Blocks while the kernel reclaims memory.
     pub(crate) fn resize_sandbox(&self, sandbox: &Sandbox, resources: v1::LinuxContainerResources) -> Result<()> {
-        let linux = lock(&sandbox.record).config.linux.clone().unwrap_or_default();
+        let linux = sandbox.record.lock().config.linux.clone().unwrap_or_default();
         if linux.cgroup_parent.trim_matches('/').is_empty() {
             return Ok(());
         }
@@ -388,7 +389,7 @@ impl Node {
     /// Makes sure that the shim and all of the pod's processes are gone, and records the exits that the shim has not.
     pub(crate) async fn clean_up_shim(&self, sandbox: &Sandbox) {
         let _guard = sandbox.cleaning.lock().await;
-        let process = lock(&sandbox.shim).take();
+        let process = sandbox.shim.lock().take();
         let was_ready = process.is_some();
         if let Some(process) = process
             && pidfd_send_signal(&*process, Signal::KILL).is_ok()
@@ -443,7 +444,7 @@ impl Node {
             node.cgroups.child(&sandbox.pause_cgroup()).destroy()?;
             remove_directory(&sandbox.run_dir)?;
             // Under the lock, so that no new sandbox of the pod loses its cgroup.
-            let mut state = lock(&node.state);
+            let mut state = node.state.lock();
             if !state
                 .sandboxes
                 .values()

@@ -4,11 +4,11 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use fairlead_client::rest::Client;
 use fairlead_client::typed::Api;
+use fairlead_sync::Mutex;
 use fairlead_tls::{Purpose, Roots};
 use fairlead_typed::ResourceKind;
 use fairlead_typed::authentication_v1::TokenReview;
@@ -46,12 +46,12 @@ impl<K: Clone + Eq + Hash, V: Clone> Cache<K, V> {
     }
 
     fn get(&self, key: &K) -> Option<V> {
-        let entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.0.lock();
         entries.get(key).filter(|(at, ttl, _)| at.elapsed() < *ttl).map(|(.., value)| value.clone())
     }
 
     fn insert(&self, key: K, value: V, ttl: Duration) {
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.lock();
         if entries.len() >= CACHE_ENTRIES_MAX
             && let Some(oldest) = entries.iter().min_by_key(|(_, (at, ..))| *at).map(|(key, _)| key.clone())
         {

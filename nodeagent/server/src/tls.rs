@@ -1,8 +1,9 @@
 //! The serving certificate and the client CAs, both of which may change while the server runs.
 
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_sync::{Mutex, RwLock};
 use fairlead_tls::{ClientVerifier, PrivateKey, Roots, TLS12_SUITES, certified_key, pem};
 use rustls::ServerConfig;
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -28,14 +29,14 @@ impl ServingCertificate {
         let pair =
             PrivateKey::from_pem(key_pem).and_then(|key| certified_key(pem::certificates(certificate_pem), &key));
         let pair = pair.map_err(|error| Error(format!("cannot use the serving certificate: {error}")))?;
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(pair));
+        *self.0.write() = Some(Arc::new(pair));
         Ok(())
     }
 }
 
 impl ResolvesServerCert for ServingCertificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.read().clone()
     }
 }
 
@@ -58,7 +59,7 @@ impl Tls {
     }
 
     pub(crate) fn current(&self, settings: &Settings) -> Arc<Trust> {
-        let mut guard = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = self.current.lock();
         let (read_at, current) = &mut *guard;
         if read_at.elapsed() >= RELOAD_PERIOD {
             *read_at = Instant::now();

@@ -151,11 +151,6 @@ impl Config {
         Ok((Config::from_values(&values, &mut notices)?, notices))
     }
 
-    /// The names of the nodes that the agent registers.
-    pub fn node_names(&self) -> &[String] {
-        &self.node_names
-    }
-
     /// The directories, the DNS servers and the other settings of pods.
     pub fn pod_settings(&self) -> &fairlead_pods::Settings {
         &self.pods

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs as _, UdpSocket};
 use std::path::Path;
 
+use fairlead_api::version::architecture;
 pub(crate) use fairlead_nft::addresses::lacks;
 use fairlead_typed::core_v1::{NodeSwapStatus, NodeSystemInfo};
 
@@ -45,16 +46,6 @@ pub(crate) fn field(text: &str, name: &str) -> Option<u64> {
 
 pub(crate) fn hostname() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
-}
-
-pub(crate) fn architecture() -> &'static str {
-    match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        "x86" => "386",
-        "powerpc64" => "ppc64le",
-        other => other,
-    }
 }
 
 fn common_info() -> NodeSystemInfo {

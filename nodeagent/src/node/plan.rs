@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 use fairlead_api::object::{Map, Value};
 use fairlead_api::quantity::Format;
+use fairlead_api::version::architecture;
 use fairlead_client::rest::Patch;
 use fairlead_typed::core_v1::{
     ContainerImage, Node, NodeAddress, NodeCondition, NodeFeatures, NodeRuntimeHandler, NodeRuntimeHandlerFeatures,
@@ -17,7 +18,7 @@ use super::owner::NODE_OWNER;
 use super::runtime_state::RuntimeState;
 use crate::config::NodeSettings;
 use crate::eviction::thresholds::{Policy, Pressure, Pressures, Signal, bytes};
-use crate::machine::{self, Machine};
+use crate::machine::Machine;
 
 const NAMES_PER_IMAGE_MAX: usize = 5;
 const ATTACH_ANNOTATION: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
@@ -121,9 +122,9 @@ impl Profile {
         [
             ("kubernetes.io/hostname", name),
             ("kubernetes.io/os", "linux"),
-            ("kubernetes.io/arch", machine::architecture()),
+            ("kubernetes.io/arch", architecture()),
             ("beta.kubernetes.io/os", "linux"),
-            ("beta.kubernetes.io/arch", machine::architecture()),
+            ("beta.kubernetes.io/arch", architecture()),
         ]
     }
 

@@ -12,7 +12,7 @@ use std::fs::{self, DirBuilder, Permissions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_api::object::{Map, Value};
@@ -20,6 +20,7 @@ use fairlead_client::events::{Recorder, Severity};
 use fairlead_client::rest::{Client, Patch};
 use fairlead_client::typed::Api;
 use fairlead_errors::chain;
+use fairlead_sync::Mutex;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Node, PersistentVolume};
 use tokio::sync::watch;
@@ -116,7 +117,7 @@ fn create(path: &Path) -> io::Result<()> {
     static CREATING: Mutex<()> = Mutex::new(());
     let Some(parent) = path.parent().filter(|_| !path.exists()) else { return Ok(()) };
     // Two pods may start at once. The second rename would fail, or replace the empty directory that the first pod mounts.
-    let creating = CREATING.lock().unwrap_or_else(PoisonError::into_inner);
+    let creating = CREATING.lock();
     if path.exists() {
         return Ok(());
     }
@@ -160,7 +161,7 @@ fn find_user(root: &Path, volume: &OsStr) -> io::Result<Option<OsString>> {
 /// at one time applies its `fsGroup`.
 pub(crate) fn add_user(root: &Path, in_pod: &Path, is_exclusive: bool) -> io::Result<()> {
     static ADDING: Mutex<()> = Mutex::new(());
-    let _adding = ADDING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _adding = ADDING.lock();
     if in_pod.try_exists()? {
         return Ok(());
     }

@@ -2,7 +2,7 @@
 //! once for all pods, and for as long as a pod uses it.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use fairlead_api::object::Object;
@@ -10,6 +10,7 @@ use fairlead_api::status::Reason;
 use fairlead_client::rest::{self, Client, Event, ListOptions, Selection, Watch};
 use fairlead_client::typed::{Api, Cached};
 use fairlead_errors::chain;
+use fairlead_sync::Mutex;
 use fairlead_typed::ResourceKind;
 use tokio::sync::{Notify, watch};
 use tokio_util::task::AbortOnDropHandle;
@@ -24,10 +25,6 @@ type State = Option<Result<Option<Arc<Object>>, String>>;
 
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_MAX: Duration = Duration::from_secs(30);
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Repeats a request for about two seconds while it is forbidden: the authorizer may learn of a binding after the node does.
 ///
@@ -58,7 +55,7 @@ impl Published {
         if *self.state.borrow() == new || self.state.send_replace(new).is_none() {
             return;
         }
-        lock(&self.listeners).iter().filter_map(Weak::upgrade).for_each(|listener| listener.notify_one());
+        self.listeners.lock().iter().filter_map(Weak::upgrade).for_each(|listener| listener.notify_one());
     }
 }
 
@@ -112,7 +109,7 @@ impl SourceCache {
 
     /// Has all pods replace the tokens that they have requested before `key` was first given. Returns whether they have.
     pub fn set_token_key(&self, key: &str) -> bool {
-        lock(&self.tokens).set_key(key)
+        self.tokens.lock().set_key(key)
     }
 
     /// The view of one pod in `namespace`.
@@ -122,7 +119,7 @@ impl SourceCache {
     }
 
     fn watch<K: ResourceKind>(&self, key: &Key) -> Arc<Watched> {
-        let mut all = lock(&self.watched);
+        let mut all = self.watched.lock();
         if let Some(watched) = all.get(key).and_then(Weak::upgrade) {
             return watched;
         }
@@ -153,14 +150,14 @@ impl Sources {
 
     /// The value of [`SourceCache::set_token_key`].
     pub(crate) fn token_key(&self) -> String {
-        lock(&self.cache.tokens).subscribe(&self.tokens)
+        self.cache.tokens.lock().subscribe(&self.tokens)
     }
 
     fn subscribe<K: ResourceKind>(&self, name: &str) -> watch::Receiver<State> {
-        let mut held = lock(&self.held);
+        let mut held = self.held.lock();
         let watched = held.entry((K::PLURAL, self.namespace.clone(), name.into())).or_insert_with_key(|key| {
             let watched = self.cache.watch::<K>(key);
-            let mut listeners = lock(&watched.published.listeners);
+            let mut listeners = watched.published.listeners.lock();
             listeners.retain(|listener| listener.strong_count() > 0);
             listeners.push(Arc::downgrade(&self.changed));
             drop(listeners);
@@ -196,7 +193,7 @@ impl Sources {
 
     /// Stops watching for this pod.
     pub fn release(&self) {
-        lock(&self.held).clear();
+        self.held.lock().clear();
         self.tokens.clear();
     }
 }

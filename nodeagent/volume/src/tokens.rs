@@ -1,12 +1,11 @@
 //! The ServiceAccount tokens of a node's pods, and when each has to be replaced.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
+use fairlead_sync::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-
-use crate::sources::lock;
 
 /// The audience and the lifetime.
 type Request = (String, i64);
@@ -31,28 +30,28 @@ pub(crate) struct PodTokens {
 
 impl PodTokens {
     pub(crate) fn current(&self, request: &Request, key: &str) -> Option<String> {
-        let held = lock(&self.held);
+        let held = self.held.lock();
         held.get(request).filter(|it| it.key == key && Instant::now() < it.refresh_at).map(|it| it.text.clone())
     }
 
     pub(crate) fn insert(&self, request: Request, text: String, refresh_at: Instant, key: String) {
-        lock(&self.held).insert(request, Token { text, refresh_at, key });
+        self.held.lock().insert(request, Token { text, refresh_at, key });
     }
 
     pub(crate) fn refresh_at(&self) -> Option<Instant> {
-        lock(&self.held).values().map(|token| token.refresh_at).min()
+        self.held.lock().values().map(|token| token.refresh_at).min()
     }
 
     /// `None` if the files could not be replaced, and so may be an earlier process's.
     pub(crate) fn wrote(&self, volume: &str, key: Option<String>) {
-        let mut written = lock(&self.written);
+        let mut written = self.written.lock();
         let known = written.entry(volume.to_owned()).or_default();
         *known = key.unwrap_or(known.clone());
     }
 
     pub(crate) fn clear(&self) {
-        lock(&self.written).clear();
-        lock(&self.held).clear();
+        self.written.lock().clear();
+        self.held.lock().clear();
     }
 }
 
@@ -77,7 +76,7 @@ impl NodeTokens {
             key.clone_into(&mut self.key);
             pods().for_each(|pod| pod.changed.notify_one());
         }
-        pods().all(|pod| lock(&pod.written).values().all(|written| written == key))
+        pods().all(|pod| pod.written.lock().values().all(|written| written == key))
     }
 }
 

@@ -20,7 +20,7 @@ pub(crate) struct Binding {
 
 impl Strategy for Binding {
     fn writes(&self) -> Writes {
-        super::WRITES
+        Writes::CONDITIONAL
     }
 
     fn finalizers(&self) -> Finalizers {

@@ -14,7 +14,7 @@ use fairlead_api::object::Object;
 use super::rules;
 use crate::check::{Cursor, conditions, domains, internal, names};
 use crate::edit;
-use crate::generic::keep_other_part_whole;
+use crate::generic::{keep_other_part_whole, reset_fields_whole};
 use crate::strategy::{Cell, Context, Errors, Finalizers, Generation, Part, Strategy, Writes};
 
 const AUDIT_ANNOTATIONS_MAX: usize = 20;
@@ -30,7 +30,7 @@ pub(crate) struct Policy {
 
 impl Strategy for Policy {
     fn writes(&self) -> Writes {
-        super::WRITES
+        Writes::CONDITIONAL
     }
 
     fn finalizers(&self) -> Finalizers {
@@ -43,14 +43,10 @@ impl Strategy for Policy {
 
     fn default(&self, object: &mut Object) {
         let spec = object.fields.map_entry("spec");
-        edit::text(spec, "failurePolicy", "Fail");
+        edit::fill(spec, "failurePolicy", "Fail");
         if let Some(matches) = edit::map(spec, "matchConstraints") {
             rules::default_matches(matches);
         }
-    }
-
-    fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {
-        object.fields.remove("status");
     }
 
     fn prepare_update(&self, context: &Context<'_>, object: &mut Object, old: &Object) {
@@ -71,10 +67,7 @@ impl Strategy for Policy {
     }
 
     fn reset_fields(&self, part: Part) -> &'static [&'static [&'static str]] {
-        match part {
-            Part::Main => &[&["status"]],
-            _ => &[&["metadata"], &["spec"]],
-        }
+        reset_fields_whole(part)
     }
 
     fn cells(&self, object: &Object) -> Vec<Cell> {

@@ -9,7 +9,7 @@ use fairlead_api::object::{Map, Value};
 use crate::check::{Cursor, names, selector};
 use crate::edit;
 use crate::rule_table::Problem::{Invalid, Required};
-use crate::rule_table::report;
+use crate::rule_table::{all_alone, report};
 use crate::strategy::Errors;
 
 const OPERATIONS: [&str; 5] = ["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
@@ -17,12 +17,12 @@ const MATCH_CONDITIONS_MAX: usize = 64;
 
 /// Rules speak of everything, wherever it lives, unless they say otherwise.
 pub(super) fn default_scopes(of: &mut Map, rules: &str) {
-    edit::maps(of, rules).for_each(|rule| edit::text(rule, "scope", "*"));
+    of.maps_mut(rules).for_each(|rule| edit::fill(rule, "scope", "*"));
 }
 
 /// What a webhook or a policy matches unless it says otherwise.
 pub(super) fn default_selection(of: &mut Map) {
-    edit::text(of, "matchPolicy", "Equivalent");
+    edit::fill(of, "matchPolicy", "Equivalent");
     edit::fill(of, "namespaceSelector", Map::new());
     edit::fill(of, "objectSelector", Map::new());
 }
@@ -32,16 +32,6 @@ pub(super) fn default_matches(of: &mut Map) {
     default_selection(of);
     default_scopes(of, "resourceRules");
     default_scopes(of, "excludeResourceRules");
-}
-
-fn has_all(list: &Cursor<'_>) -> bool {
-    list.items().any(|each| each.text() == "*")
-}
-
-fn all_alone(list: &Cursor<'_>, others: &str, errors: &mut Errors) {
-    if list.len() > 1 && has_all(list) {
-        list.invalid(errors, format!("if '*' is present, must not specify other {others}"));
-    }
 }
 
 pub(super) fn rule(rule: &Cursor<'_>, errors: &mut Errors) {

@@ -37,7 +37,7 @@ struct Kept {
 
 impl Strategy for Webhooks {
     fn writes(&self) -> Writes {
-        super::WRITES
+        Writes::CONDITIONAL
     }
 
     fn finalizers(&self) -> Finalizers {
@@ -49,17 +49,17 @@ impl Strategy for Webhooks {
     }
 
     fn default(&self, object: &mut Object) {
-        for hook in edit::maps(&mut object.fields, "webhooks") {
-            edit::text(hook, "failurePolicy", "Fail");
-            edit::number(hook, "timeoutSeconds", SECONDS);
+        for hook in object.fields.maps_mut("webhooks") {
+            edit::fill(hook, "failurePolicy", "Fail");
+            edit::fill(hook, "timeoutSeconds", SECONDS);
             if self.mutate {
-                edit::text(hook, "reinvocationPolicy", "Never");
+                edit::fill(hook, "reinvocationPolicy", "Never");
             }
             rules::default_selection(hook);
             rules::default_scopes(hook, "rules");
             let client = edit::map(hook, "clientConfig");
             if let Some(service) = client.and_then(|client| edit::map(client, "service")) {
-                edit::number(service, "port", PORT);
+                edit::fill(service, "port", PORT);
             }
         }
     }

@@ -13,7 +13,7 @@ use super::{spec, walk};
 use crate::check::{Cursor, conditions, webhook};
 use crate::edit;
 use crate::generic;
-use crate::strategy::{Context, Errors, Finalizers, Generation, Part, Strategy};
+use crate::strategy::{Context, Errors, Finalizers, Generation, Part, Strategy, Writes};
 
 const WEBHOOK_PORT: i64 = 443;
 const APPROVED: &str = "api-approved.kubernetes.io";
@@ -52,6 +52,10 @@ const FORMATS: [&str; 26] = [
 pub(crate) struct CustomResourceDefinition;
 
 impl Strategy for CustomResourceDefinition {
+    fn writes(&self) -> Writes {
+        Writes::CONDITIONAL
+    }
+
     fn finalizers(&self) -> Finalizers {
         Finalizers::Any
     }
@@ -65,14 +69,14 @@ impl Strategy for CustomResourceDefinition {
             if let Some(names) = edit::map(spec, "names")
                 && let Some(kind) = names.text("kind").map(str::to_owned)
             {
-                edit::text(names, "singular", &kind.to_lowercase());
-                edit::text(names, "listKind", &format!("{kind}List"));
+                edit::fill(names, "singular", kind.to_lowercase());
+                edit::fill(names, "listKind", format!("{kind}List"));
             }
             edit::fill(spec, "conversion", edit::structure([("strategy", "None".into())]));
             let client =
                 edit::map(spec, "conversion").and_then(|conversion| edit::map(conversion, "webhookClientConfig"));
             if let Some(service) = client.and_then(|client| edit::map(client, "service")) {
-                edit::number(service, "port", WEBHOOK_PORT);
+                edit::fill(service, "port", WEBHOOK_PORT);
             }
         }
         if stored_versions(object).is_empty() {
@@ -118,13 +122,6 @@ impl Strategy for CustomResourceDefinition {
         let known = old.map(unknown_formats).unwrap_or_default();
         let formats = unknown_formats(object).into_iter().filter(|format| !known.contains(format));
         formats.map(|format| format!("unrecognized format {}", quote(&format))).collect()
-    }
-
-    fn reset_fields(&self, part: Part) -> &'static [&'static [&'static str]] {
-        match part {
-            Part::Main => &[&["status"]],
-            _ => &[&["spec"]],
-        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! apiextensions.k8s.io: kinds that clients define.
 
-mod custom_resource_definition;
+pub(crate) mod custom_resource_definition;
 mod demands;
 mod field_path;
 mod parts;
@@ -14,14 +14,6 @@ mod walk;
 use fairlead_api::object::Object;
 
 use crate::check::Cursor;
-use crate::strategy::Strategy;
-
-pub(crate) fn strategy(resource: &str) -> Option<&'static dyn Strategy> {
-    match resource {
-        "customresourcedefinitions" => Some(&custom_resource_definition::CustomResourceDefinition),
-        _ => None,
-    }
-}
 
 /// The schemas of a stored CustomResourceDefinition, each where complaints place it. For those who compile the rules in
 /// them, and who judge their defaults: [`crate::strategy()`] does neither.

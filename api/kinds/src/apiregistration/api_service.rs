@@ -11,7 +11,7 @@ use fairlead_api::time::Precision;
 use crate::check::{Cursor, names};
 use crate::core::config_map::decoded_len;
 use crate::edit;
-use crate::generic::keep_other_part_whole;
+use crate::generic::{keep_other_part_whole, reset_fields_whole};
 use crate::strategy::{Cell, Context, Errors, Finalizers, Part, Strategy, Writes};
 
 const PORT: i64 = 443;
@@ -23,7 +23,7 @@ pub(crate) struct ApiService;
 
 impl Strategy for ApiService {
     fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: false }
+        Writes::CONDITIONAL
     }
 
     fn finalizers(&self) -> Finalizers {
@@ -37,7 +37,7 @@ impl Strategy for ApiService {
     fn default(&self, object: &mut Object) {
         let spec = edit::map(&mut object.fields, "spec");
         if let Some(service) = spec.and_then(|spec| edit::map(spec, "service")) {
-            edit::number(service, "port", PORT);
+            edit::fill(service, "port", PORT);
         }
     }
 
@@ -108,10 +108,7 @@ impl Strategy for ApiService {
     }
 
     fn reset_fields(&self, part: Part) -> &'static [&'static [&'static str]] {
-        match part {
-            Part::Main => &[&["status"]],
-            _ => &[&["spec"], &["metadata"]],
-        }
+        reset_fields_whole(part)
     }
 
     fn cells(&self, object: &Object) -> Vec<Cell> {

@@ -8,16 +8,12 @@ use fairlead_api::json;
 use fairlead_api::object::{Object, Value};
 
 use crate::check::Cursor;
-use crate::strategy::{Cell, Context, Errors, Part, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Part, Strategy};
 
 #[derive(Debug)]
 pub(crate) struct ControllerRevision;
 
 impl Strategy for ControllerRevision {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn prepare_update(&self, _: &Context<'_>, _: &mut Object, _: &Object) {}
 
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {

@@ -7,12 +7,12 @@
 use fairlead_api::field::Error;
 use fairlead_api::object::{Object, Value};
 
-use super::replica_set::{changed, created, matches, same_selector};
+use super::replica_set::{matches, same_selector};
 use crate::check::{Cursor, counts, internal, percent, selector};
 use crate::core::pod::template;
-use crate::edit::{number, text};
+use crate::edit::fill;
 use crate::generic::{labels_text, news};
-use crate::strategy::{Cell, Context, Errors, Generation, Part, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Generation, Part, Strategy};
 
 const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 
@@ -20,10 +20,6 @@ const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 pub(crate) struct DaemonSet;
 
 impl Strategy for DaemonSet {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn generation(&self) -> Generation {
         Generation::Spec
     }
@@ -31,34 +27,32 @@ impl Strategy for DaemonSet {
     fn default(&self, object: &mut Object) {
         let spec = object.fields.map_entry("spec");
         let strategy = spec.map_entry("updateStrategy");
-        text(strategy, "type", "RollingUpdate");
+        fill(strategy, "type", "RollingUpdate");
         if strategy.text("type") == Some("RollingUpdate") {
             let rolling = strategy.map_entry("rollingUpdate");
-            number(rolling, "maxUnavailable", 1);
-            number(rolling, "maxSurge", 0);
+            fill(rolling, "maxUnavailable", 1);
+            fill(rolling, "maxSurge", 0);
         }
-        number(spec, "revisionHistoryLimit", 10);
+        fill(spec, "revisionHistoryLimit", 10);
         template::default(spec.map_entry("template"));
         // Upstream's is there before anybody owns a field, so that whoever creates the object owns it too.
         set_template_generation(object, template_generation(object));
     }
 
     fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {
-        created(object);
+        template::prepare_create(object);
         let given = template_generation(object).max(1);
         set_template_generation(object, given);
     }
 
     fn prepare_update(&self, context: &Context<'_>, object: &mut Object, old: &Object) {
-        changed(context.part, object, old);
+        template::prepare_update(context.part, object, old);
         let generation = template_generation(old).saturating_add(i64::from(pods(object) != pods(old)));
         set_template_generation(object, generation);
     }
 
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {
-        let mut errors = Errors::new();
-        valid(object, &mut errors);
-        errors
+        Errors::of(|errors| valid(object, errors))
     }
 
     fn validate_update(&self, context: &Context<'_>, object: &Object, old: &Object) -> Errors {

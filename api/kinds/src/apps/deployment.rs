@@ -7,21 +7,17 @@ use fairlead_api::field::Error;
 use fairlead_api::object::{Object, Value};
 use fairlead_api::selector::Labels;
 
-use super::replica_set::{changed, created, replicated, same_selector};
+use super::replica_set::{replicated, same_selector};
 use crate::check::{Cursor, counts, internal, percent};
 use crate::core::pod::template;
-use crate::edit::{number, same, text};
+use crate::edit::{fill, same};
 use crate::generic::news;
-use crate::strategy::{Cell, Context, Errors, Generation, Part, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Generation, Part, Strategy};
 
 #[derive(Debug)]
 pub(crate) struct Deployment;
 
 impl Strategy for Deployment {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     /// Annotations count too: replica sets get them.
     fn generation(&self) -> Generation {
         Generation::Own
@@ -29,26 +25,26 @@ impl Strategy for Deployment {
 
     fn default(&self, object: &mut Object) {
         let spec = object.fields.map_entry("spec");
-        number(spec, "replicas", 1);
+        fill(spec, "replicas", 1);
         let strategy = spec.map_entry("strategy");
-        text(strategy, "type", "RollingUpdate");
+        fill(strategy, "type", "RollingUpdate");
         if strategy.text("type") == Some("RollingUpdate") {
             let rolling = strategy.map_entry("rollingUpdate");
-            text(rolling, "maxUnavailable", "25%");
-            text(rolling, "maxSurge", "25%");
+            fill(rolling, "maxUnavailable", "25%");
+            fill(rolling, "maxSurge", "25%");
         }
-        number(spec, "revisionHistoryLimit", 10);
-        number(spec, "progressDeadlineSeconds", 600);
+        fill(spec, "revisionHistoryLimit", 10);
+        fill(spec, "progressDeadlineSeconds", 600);
         template::default(spec.map_entry("template"));
     }
 
     fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {
         object.set_generation(1);
-        created(object);
+        template::prepare_create(object);
     }
 
     fn prepare_update(&self, context: &Context<'_>, object: &mut Object, old: &Object) {
-        changed(context.part, object, old);
+        template::prepare_update(context.part, object, old);
         if context.part == Part::Status {
             match old.metadata().and_then(|metadata| metadata.get("labels")) {
                 Some(labels) => drop(object.metadata_mut().insert("labels", labels.clone())),
@@ -65,9 +61,7 @@ impl Strategy for Deployment {
     }
 
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {
-        let mut errors = Errors::new();
-        valid(object, &mut errors);
-        errors
+        Errors::of(|errors| valid(object, errors))
     }
 
     fn validate_update(&self, context: &Context<'_>, object: &Object, old: &Object) -> Errors {

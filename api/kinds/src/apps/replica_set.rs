@@ -8,40 +8,34 @@ use fairlead_api::object::{Object, Value};
 
 use crate::check::{Cursor, counts, selector};
 use crate::core::pod::template;
-use crate::edit::{map, number};
-use crate::generic::{keep_other_part, news};
-use crate::strategy::{Cell, Context, Errors, Generation, Part, Strategy, Writes};
+use crate::edit::fill;
+use crate::generic::news;
+use crate::strategy::{Cell, Context, Errors, Generation, Part, Strategy};
 
 #[derive(Debug)]
 pub(crate) struct ReplicaSet;
 
 impl Strategy for ReplicaSet {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn generation(&self) -> Generation {
         Generation::Spec
     }
 
     fn default(&self, object: &mut Object) {
         let spec = object.fields.map_entry("spec");
-        number(spec, "replicas", 1);
+        fill(spec, "replicas", 1);
         template::default(spec.map_entry("template"));
     }
 
     fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {
-        created(object);
+        template::prepare_create(object);
     }
 
     fn prepare_update(&self, context: &Context<'_>, object: &mut Object, old: &Object) {
-        changed(context.part, object, old);
+        template::prepare_update(context.part, object, old);
     }
 
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {
-        let mut errors = Errors::new();
-        valid(object, &mut errors);
-        errors
+        Errors::of(|errors| valid(object, errors))
     }
 
     fn validate_update(&self, context: &Context<'_>, object: &Object, old: &Object) -> Errors {
@@ -81,21 +75,6 @@ fn valid(object: &Object, errors: &mut Errors) {
     let spec = Cursor::field(object, "spec");
     counts::not_negative(&spec, &["replicas", "minReadySeconds"], errors);
     replicated(&spec, errors);
-}
-
-/// Clears a new controller's status, and what its template has of features that are off.
-pub(super) fn created(object: &mut Object) {
-    object.fields.remove("status");
-    template::disabled(map(object.fields.map_entry("spec"), "template"), None);
-}
-
-/// Restores what a write to this part of a controller leaves alone.
-pub(super) fn changed(part: Part, object: &mut Object, old: &Object) {
-    keep_other_part(part, object, old);
-    if part == Part::Main {
-        let before = old.fields.get("spec").and_then(|spec| spec.at(&["template"]));
-        template::disabled(map(object.fields.map_entry("spec"), "template"), before);
-    }
 }
 
 /// Complains when an older controller selected otherwise.

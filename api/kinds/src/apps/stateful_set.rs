@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use fairlead_api::field::Error;
 use fairlead_api::object::{Map, Object, Value};
 
-use super::replica_set::{changed, created, matches, selects_some};
+use super::replica_set::{matches, selects_some};
 use crate::check::{Cursor, counts, internal, names, percent, selector};
 use crate::core::claim_spec::{self, Lenient};
 use crate::core::pod::template;
-use crate::edit::{map, maps, number, same, structure, text};
+use crate::edit::{fill, map, same, structure};
 use crate::generic::news;
-use crate::strategy::{Cell, Context, Errors, Generation, Part, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Generation, Part, Strategy};
 
 /// Fields of the spec that can change, as the complaint lists them.
 const CHANGEABLE: [&str; 7] = [
@@ -31,10 +31,6 @@ const CHANGEABLE: [&str; 7] = [
 pub(crate) struct StatefulSet;
 
 impl Strategy for StatefulSet {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn generation(&self) -> Generation {
         Generation::Spec
     }
@@ -45,7 +41,7 @@ impl Strategy for StatefulSet {
 
     fn default(&self, object: &mut Object) {
         let spec = object.fields.map_entry("spec");
-        text(spec, "podManagementPolicy", "OrderedReady");
+        fill(spec, "podManagementPolicy", "OrderedReady");
         let strategy = spec.map_entry("updateStrategy");
         if strategy.get("type").is_none() {
             strategy.insert("type", "RollingUpdate");
@@ -54,36 +50,34 @@ impl Strategy for StatefulSet {
         if strategy.text("type") == Some("RollingUpdate")
             && let Some(rolling) = map(strategy, "rollingUpdate")
         {
-            number(rolling, "partition", 0);
+            fill(rolling, "partition", 0);
         }
         let retention = spec.map_entry("persistentVolumeClaimRetentionPolicy");
-        text(retention, "whenDeleted", "Retain");
-        text(retention, "whenScaled", "Retain");
-        number(spec, "replicas", 1);
-        number(spec, "revisionHistoryLimit", 10);
-        for claim in maps(spec, "volumeClaimTemplates") {
+        fill(retention, "whenDeleted", "Retain");
+        fill(retention, "whenScaled", "Retain");
+        fill(spec, "replicas", 1);
+        fill(spec, "revisionHistoryLimit", 10);
+        for claim in spec.maps_mut("volumeClaimTemplates") {
             claim.insert("apiVersion", "v1");
             claim.insert("kind", "PersistentVolumeClaim");
-            text(claim.map_entry("status"), "phase", "Pending");
+            fill(claim.map_entry("status"), "phase", "Pending");
             claim_spec::default(claim.map_entry("spec"));
         }
         template::default(spec.map_entry("template"));
     }
 
     fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {
-        created(object);
+        template::prepare_create(object);
         without_max_unavailable(object, None);
     }
 
     fn prepare_update(&self, context: &Context<'_>, object: &mut Object, old: &Object) {
-        changed(context.part, object, old);
+        template::prepare_update(context.part, object, old);
         without_max_unavailable(object, Some(old));
     }
 
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {
-        let mut errors = Errors::new();
-        valid(object, true, &mut errors);
-        errors
+        Errors::of(|errors| valid(object, true, errors))
     }
 
     fn validate_update(&self, context: &Context<'_>, object: &Object, old: &Object) -> Errors {
@@ -236,7 +230,7 @@ fn completed(spec: &Cursor<'_>) -> Option<Value> {
             structure([("name", name.as_str().into()), ("persistentVolumeClaim", claim)])
         };
         let mut volumes: Vec<Value> = names.iter().map(claimed).collect();
-        let own = of_pods.get("volumes").and_then(Value::as_list).unwrap_or_default();
+        let own = of_pods.list("volumes");
         let is_own = |volume: &&Value| {
             let name = volume.at(&["name"]).and_then(Value::as_str).unwrap_or_default();
             !names.contains(name)

@@ -10,7 +10,7 @@ use super::metric;
 use crate::check::{Cursor, names, resources};
 use crate::convert::default_metrics;
 use crate::edit;
-use crate::strategy::{Cell, Context, Errors, Part, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Part, Strategy};
 
 const PERIOD_SECONDS_MAX: i64 = 1_800;
 const WINDOW_SECONDS_MAX: i64 = 3_600;
@@ -30,27 +30,19 @@ pub(super) struct Versions {
 }
 
 impl Strategy for HorizontalPodAutoscaler {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn default(&self, object: &mut Object) {
         let spec = object.fields.map_entry("spec");
-        edit::number(spec, "minReplicas", 1);
+        edit::fill(spec, "minReplicas", 1);
         if spec.get("metrics").and_then(Value::as_list).is_none_or(<[Value]>::is_empty) {
             spec.insert("metrics", default_metrics());
         }
         if let Some(behavior) = edit::map(spec, "behavior") {
             let up = behavior.map_entry("scaleUp");
-            edit::number(up, "stabilizationWindowSeconds", 0);
+            edit::fill(up, "stabilizationWindowSeconds", 0);
             rules(up, &[("Pods", 4), ("Percent", 100)]);
             // How long it waits before it scales down is the controller's to say.
             rules(behavior.map_entry("scaleDown"), &[("Percent", 100)]);
         }
-    }
-
-    fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {
-        object.fields.remove("status");
     }
 
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {
@@ -83,7 +75,7 @@ impl Strategy for HorizontalPodAutoscaler {
 }
 
 fn rules(rules: &mut Map, policies: &[(&str, i64)]) {
-    edit::text(rules, "selectPolicy", "Max");
+    edit::fill(rules, "selectPolicy", "Max");
     let policies = policies.iter().map(|(kind, value)| {
         edit::structure([
             ("type", (*kind).into()),

@@ -11,9 +11,9 @@ use super::job::{default_in_template, warnings_of_spec};
 use super::{job_spec, schedule};
 use crate::check::{Cursor, selector};
 use crate::core::pod::{not_a_host_name, template};
-use crate::edit::{map, number, text, truth};
+use crate::edit::{fill, map};
 use crate::generic::{keep_other_part, news};
-use crate::strategy::{Cell, Context, Errors, Finalizers, Generation, Part, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Finalizers, Generation, Part, Strategy};
 
 /// What is left of a label when the time of a job has been added.
 const NAME_BYTES_MAX: usize = 52;
@@ -22,10 +22,6 @@ const NAME_BYTES_MAX: usize = 52;
 pub(crate) struct CronJob;
 
 impl Strategy for CronJob {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn finalizers(&self) -> Finalizers {
         Finalizers::Main
     }
@@ -36,10 +32,10 @@ impl Strategy for CronJob {
 
     fn default(&self, object: &mut Object) {
         let spec = object.fields.map_entry("spec");
-        text(spec, "concurrencyPolicy", "Allow");
-        truth(spec, "suspend", false);
-        number(spec, "successfulJobsHistoryLimit", 3);
-        number(spec, "failedJobsHistoryLimit", 1);
+        fill(spec, "concurrencyPolicy", "Allow");
+        fill(spec, "suspend", false);
+        fill(spec, "successfulJobsHistoryLimit", 3);
+        fill(spec, "failedJobsHistoryLimit", 1);
         default_in_template(spec.map_entry("jobTemplate").map_entry("spec"));
     }
 

@@ -13,9 +13,9 @@ use fairlead_api::time::{Instant, Precision};
 use super::{job_spec, job_status};
 use crate::check::{Cursor, conditions, names, selector};
 use crate::core::pod::{not_a_host_name, template};
-use crate::edit::{map, maps, number, text, truth};
-use crate::generic::{keep_other_part, news};
-use crate::strategy::{Cell, Context, Errors, Generation, Part, Propagation, Strategy, Writes};
+use crate::edit::{fill, map};
+use crate::generic::news;
+use crate::strategy::{Cell, Context, Errors, Generation, Part, Propagation, Strategy};
 
 /// Labels with the job's uid, the older one first.
 const UID_LABELS: [&str; 2] = ["controller-uid", "batch.kubernetes.io/controller-uid"];
@@ -26,10 +26,6 @@ const NAME_LABELS: [&str; 2] = ["job-name", "batch.kubernetes.io/job-name"];
 pub(crate) struct Job;
 
 impl Strategy for Job {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn generation(&self) -> Generation {
         Generation::Spec
     }
@@ -45,16 +41,16 @@ impl Strategy for Job {
         }
         let spec = object.fields.map_entry("spec");
         if spec.get("parallelism").is_none() {
-            number(spec, "completions", 1);
+            fill(spec, "completions", 1);
         }
-        number(spec, "parallelism", 1);
+        fill(spec, "parallelism", 1);
         let retries = if spec.get("backoffLimitPerIndex").is_some() { i64::from(i32::MAX) } else { 6 };
-        number(spec, "backoffLimit", retries);
-        text(spec, "completionMode", "NonIndexed");
-        truth(spec, "suspend", false);
+        fill(spec, "backoffLimit", retries);
+        fill(spec, "completionMode", "NonIndexed");
+        fill(spec, "suspend", false);
         let replacement = if spec.get("podFailurePolicy").is_some() { "Failed" } else { "TerminatingOrFailed" };
-        text(spec, "podReplacementPolicy", replacement);
-        truth(spec, "manualSelector", false);
+        fill(spec, "podReplacementPolicy", replacement);
+        fill(spec, "manualSelector", false);
         default_in_template(spec);
     }
 
@@ -65,26 +61,20 @@ impl Strategy for Job {
         if spec.get("manualSelector").and_then(Value::as_bool) != Some(true) {
             let labels = spec.map_entry("template").map_entry("metadata").map_entry("labels");
             for (own, value) in [(NAME_LABELS, &name), (UID_LABELS, &uid)] {
-                own.into_iter().for_each(|label| text(labels, label, value));
+                own.into_iter().for_each(|label| fill(labels, label, value.as_str()));
             }
-            text(spec.map_entry("selector").map_entry("matchLabels"), UID_LABELS[1], &uid);
+            fill(spec.map_entry("selector").map_entry("matchLabels"), UID_LABELS[1], uid.as_str());
         }
         template::disabled(map(spec, "template"), None);
         labels_from_pods(object);
     }
 
     fn prepare_update(&self, context: &Context<'_>, object: &mut Object, old: &Object) {
-        keep_other_part(context.part, object, old);
-        if context.part == Part::Main {
-            let before = old.fields.get("spec").and_then(|spec| spec.at(&["template"]));
-            template::disabled(map(object.fields.map_entry("spec"), "template"), before);
-        }
+        template::prepare_update(context.part, object, old);
     }
 
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {
-        let mut errors = Errors::new();
-        valid(object, true, &mut errors);
-        errors
+        Errors::of(|errors| valid(object, true, errors))
     }
 
     fn validate_update(&self, context: &Context<'_>, object: &Object, old: &Object) -> Errors {
@@ -148,8 +138,8 @@ impl Strategy for Job {
 /// Fills in the pods of a job's spec, wherever it stands.
 pub(super) fn default_in_template(spec: &mut Map) {
     if let Some(policy) = map(spec, "podFailurePolicy") {
-        for rule in maps(policy, "rules") {
-            maps(rule, "onPodConditions").for_each(|pattern| text(pattern, "status", "True"));
+        for rule in policy.maps_mut("rules") {
+            rule.maps_mut("onPodConditions").for_each(|pattern| fill(pattern, "status", "True"));
         }
     }
     template::default(spec.map_entry("template"));

@@ -4,17 +4,7 @@
 //! Source: github.com/robfig/cron v3 `parser.go` (`ParseStandard`), k8s.io/kubernetes `pkg/util/parsers/cron.go`,
 //! `pkg/apis/batch/validation/validation.go` (`validateTimeZone`).
 
-use fairlead_api::time::Duration;
-
-const EVERY: &str = "@every ";
-const WORDS: [&str; 7] = ["@yearly", "@annually", "@monthly", "@weekly", "@daily", "@midnight", "@hourly"];
-const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
-const DAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
-
-/// What a field can tell: from, to, and names for it.
-type Bounds = (i64, i64, &'static [&'static str]);
-
-const FIELDS: [Bounds; 5] = [(0, 59, &[]), (0, 23, &[]), (1, 31, &[]), (1, 12, &MONTHS), (0, 6, &DAYS)];
+use fairlead_api::cron;
 
 /// Complains in upstream's words unless it is a schedule.
 pub(super) fn check(schedule: &str) -> Result<(), String> {
@@ -28,79 +18,7 @@ pub(super) fn check(schedule: &str) -> Result<(), String> {
         is_zone(zone).map_err(|said| format!("provided bad location {zone}: {said}"))?;
         rest = after.trim();
     }
-    if rest.starts_with('@') {
-        return word(rest);
-    }
-    let fields: Vec<&str> = rest.split_whitespace().collect();
-    if fields.len() != FIELDS.len() {
-        return Err(format!("expected exactly 5 fields, found {}: [{}]", fields.len(), fields.join(" ")));
-    }
-    for (field, bounds) in fields.iter().zip(&FIELDS) {
-        field.split(',').filter(|part| !part.is_empty()).try_for_each(|part| range(part, bounds))?;
-    }
-    Ok(())
-}
-
-fn word(word: &str) -> Result<(), String> {
-    match word.strip_prefix(EVERY) {
-        Some(span) => match Duration::parse(span) {
-            Ok(_) => Ok(()),
-            Err(error) => Err(format!("failed to parse duration {word}: {error}")),
-        },
-        None if WORDS.contains(&word) => Ok(()),
-        None => Err(format!("unrecognized descriptor: {word}")),
-    }
-}
-
-fn number(text: &str) -> Result<i64, String> {
-    let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
-    let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-    match text.parse::<i64>() {
-        Ok(number) if number < 0 => Err(format!("negative number ({number}) not allowed: {text}")),
-        Ok(number) => Ok(number),
-        Err(_) => {
-            let why = if is_number { "value out of range" } else { "invalid syntax" };
-            let quoted = fairlead_api::text::quote(text);
-            Err(format!("failed to parse int from {text}: strconv.Atoi: parsing {quoted}: {why}"))
-        }
-    }
-}
-
-/// Checks one item of a field: `SPAN` or `SPAN/STEP`, where `SPAN` is `*`, `?`, `VALUE` or `VALUE-VALUE`.
-fn range(text: &str, bounds: &Bounds) -> Result<(), String> {
-    let (least, most, _) = *bounds;
-    let (values, step) = text.split_once('/').map_or((text, None), |(values, step)| (values, Some(step)));
-    let (start, end) = span(values, bounds, text)?;
-    // A single value with a step runs to the field's maximum.
-    let end = end.unwrap_or(if step.is_some() { most } else { start });
-    if step.is_some_and(|step| step.contains('/')) {
-        return Err(format!("too many slashes: {text}"));
-    }
-    let step = step.map(number).transpose()?;
-    let rules = [
-        (start < least, format!("beginning of range ({start}) below minimum ({least})")),
-        (end > most, format!("end of range ({end}) above maximum ({most})")),
-        (start > end, format!("beginning of range ({start}) beyond end of range ({end})")),
-        (step == Some(0), "step of range should be a positive number".to_owned()),
-    ];
-    rules.into_iter().find(|(is_broken, _)| *is_broken).map_or(Ok(()), |(_, message)| Err(format!("{message}: {text}")))
-}
-
-/// The first value of a span, and the last one if it has two. `item` is for the error message.
-fn span(text: &str, (least, most, names): &Bounds, item: &str) -> Result<(i64, Option<i64>), String> {
-    let value = |word: &str| {
-        let named = names.iter().zip(*least..).find(|(name, _)| name.eq_ignore_ascii_case(word));
-        named.map_or_else(|| number(word), |(_, value)| Ok(value))
-    };
-    let mut words = text.split('-');
-    let start = match words.next().unwrap_or_default() {
-        "*" | "?" => return Ok((*least, Some(*most))),
-        word => value(word)?,
-    };
-    match (words.next(), words.next()) {
-        (end, None) => Ok((start, end.map(value).transpose()?)),
-        _ => Err(format!("too many hyphens: {item}")),
-    }
+    cron::parse(rest).map(drop)
 }
 
 /// Whether a zone is in IANA's database, or one of the two that every system has.

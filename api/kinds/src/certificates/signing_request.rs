@@ -24,7 +24,7 @@ use super::{pem, signer};
 use crate::check::{Cursor, names};
 use crate::edit;
 use crate::generic::keep;
-use crate::strategy::{Cell, Context, Errors, Part, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Part, Strategy};
 
 const SECONDS_MIN: i64 = 600;
 const LEGACY_SIGNER: &str = "kubernetes.io/legacy-unknown";
@@ -62,10 +62,6 @@ const USAGES: [&str; 23] = [
 pub(crate) struct SigningRequest;
 
 impl Strategy for SigningRequest {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn name_problems(&self, name: &str, is_prefix: bool) -> Vec<String> {
         names::path_segment(name, is_prefix)
     }
@@ -180,7 +176,7 @@ fn state(status: &Cursor<'_>) -> String {
 }
 
 fn conditions(object: &mut Object) -> impl Iterator<Item = &mut Map> {
-    edit::map(&mut object.fields, "status").into_iter().flat_map(|status| edit::maps(status, "conditions"))
+    edit::map(&mut object.fields, "status").into_iter().flat_map(|status| status.maps_mut("conditions"))
 }
 
 fn old_conditions(old: &Object) -> &[Value] {

@@ -22,7 +22,7 @@ pub(crate) struct ClusterTrustBundle;
 
 impl Strategy for ClusterTrustBundle {
     fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: false }
+        Writes::CONDITIONAL
     }
 
     fn name_problems(&self, _: &str, _: bool) -> Vec<String> {

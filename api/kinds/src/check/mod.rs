@@ -18,6 +18,7 @@ pub mod percent;
 pub mod ports;
 pub mod resources;
 pub mod selector;
+pub mod semver;
 #[cfg(test)]
 pub mod tables;
 #[cfg(test)]

@@ -129,8 +129,7 @@ fn decoded(base: &str, changes: &str) -> Object {
             None => change(&mut root, line.strip_suffix('-').expect("`path = value` or `path -`").trim(), None),
         }
     }
-    let mut encoded = Vec::new();
-    json::encode_value(&mut encoded, &root);
+    let encoded = json::to_vec(&root);
     let body =
         body::decode(&encoded, Form::Json, None, Unknown::Report).unwrap_or_else(|error| panic!("{error}: {changes}"));
     assert!(body.problems.is_empty(), "{:?} in {changes}", body.problems);

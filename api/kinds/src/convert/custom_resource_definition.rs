@@ -28,7 +28,7 @@ fn rename(map: &mut Map, from: &str, to: &'static str) {
 pub(super) fn to_v1beta1(object: &mut Object) {
     let spec = object.fields.map_entry("spec");
     // Absence would mean true.
-    edit::truth(spec, "preserveUnknownFields", false);
+    edit::fill(spec, "preserveUnknownFields", false);
     if let Some(conversion) = edit::map(spec, "conversion")
         && let Some(Value::Map(mut webhook)) = conversion.remove("webhook")
     {
@@ -38,15 +38,15 @@ pub(super) fn to_v1beta1(object: &mut Object) {
             }
         }
     }
-    for version in edit::maps(spec, "versions") {
-        edit::maps(version, "additionalPrinterColumns").for_each(|column| rename(column, "jsonPath", "JSONPath"));
+    for version in spec.maps_mut("versions") {
+        version.maps_mut("additionalPrinterColumns").for_each(|column| rename(column, "jsonPath", "JSONPath"));
     }
     let Some((first, others)) = edit::list(spec, "versions").split_first() else { return };
     let name = first.at(&["name"]).cloned();
     let shared = SHARED.map(|(field, _)| others.iter().all(|other| other.at(&[field]) == first.at(&[field])));
     for ((field, called), _) in SHARED.into_iter().zip(shared).filter(|(_, is_shared)| *is_shared) {
         let mut value = None;
-        for version in edit::maps(spec, "versions") {
+        for version in spec.maps_mut("versions") {
             value = version.remove(field);
         }
         if let Some(value) = value {
@@ -77,12 +77,12 @@ pub(super) fn to_v1(object: &mut Object) {
     }
     for (field, called) in SHARED {
         let Some(shared) = spec.remove(called) else { continue };
-        for version in edit::maps(spec, "versions") {
+        for version in spec.maps_mut("versions") {
             version.insert(field, shared.clone());
         }
     }
-    for version in edit::maps(spec, "versions") {
-        edit::maps(version, "additionalPrinterColumns").for_each(|column| rename(column, "JSONPath", "jsonPath"));
+    for version in spec.maps_mut("versions") {
+        version.maps_mut("additionalPrinterColumns").for_each(|column| rename(column, "JSONPath", "jsonPath"));
     }
 }
 

@@ -194,9 +194,7 @@ pub(super) fn to_v1(object: &mut Object) {
     }
     forget_notes(object);
     for (name, value) in notes {
-        let mut text = Vec::new();
-        json::encode_value(&mut text, &value);
-        let text = String::from_utf8(text).expect("JSON is UTF-8");
+        let text = json::to_string(&value);
         object.metadata_mut().map_entry("annotations").insert(name, text);
     }
 }
@@ -290,9 +288,7 @@ fn checked(part: &'static str, field: &'static str, value: Value) -> Option<Valu
         ("kind", "HorizontalPodAutoscaler".into()),
         (part, edit::structure([(field, value)])),
     ]);
-    let mut text = Vec::new();
-    json::encode_value(&mut text, &whole);
-    let body = body::decode(&text, Form::Json, None, Unknown::Ignore).ok()?;
+    let body = body::decode(&json::to_vec(&whole), Form::Json, None, Unknown::Ignore).ok()?;
     body.object.fields.get(part)?.at(&[field]).cloned()
 }
 

@@ -13,7 +13,7 @@ use crate::strategy::{Cell, Context, Errors, Finalizers, Strategy, Writes};
 const OFF: [&str; 2] = ["strategy", "preferredHolder"];
 
 #[derive(Debug)]
-pub(super) struct Lease;
+pub(crate) struct Lease;
 
 impl Strategy for Lease {
     fn writes(&self) -> Writes {

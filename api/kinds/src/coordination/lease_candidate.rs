@@ -2,16 +2,15 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/coordination/validation/validation.go` (`ValidateLeaseCandidateSpec`).
 
-use std::cmp::Ordering;
-
 use fairlead_api::object::Object;
 
 use super::election;
+use crate::check::semver::Semver;
 use crate::check::{Cursor, names};
 use crate::strategy::{Cell, Context, Errors, Finalizers, Strategy, Writes};
 
 #[derive(Debug)]
-pub(super) struct LeaseCandidate;
+pub(crate) struct LeaseCandidate;
 
 impl Strategy for LeaseCandidate {
     fn writes(&self) -> Writes {
@@ -34,7 +33,7 @@ impl Strategy for LeaseCandidate {
             lease.required(&mut errors, "");
         }
         let mut version = |field: &Cursor<'_>| {
-            let version = Version::parse(field.text());
+            let version = parse_version(field.text());
             if version.is_none() && !field.text().is_empty() {
                 field.invalid(&mut errors, "must be a valid semantic version");
             }
@@ -44,13 +43,13 @@ impl Strategy for LeaseCandidate {
         let is = version(&binary);
         if binary.text().is_empty() {
             binary.required(&mut errors, "");
-        } else if !emulated.text().is_empty() && is < emulates {
+        } else if !emulated.text().is_empty() && is.order(&emulates).is_lt() {
             binary.invalid(&mut errors, "must be greater than or equal to `emulationVersion`");
         }
         match strategy.text() {
             "" => strategy.required(&mut errors, ""),
             text => {
-                if text == "OldestEmulationVersion" && emulates == Version::default() {
+                if text == "OldestEmulationVersion" && emulates.order(&Semver::default()).is_eq() {
                     emulated.required(&mut errors, "must be specified when `strategy` is 'OldestEmulationVersion'");
                 }
                 election(&strategy, &mut errors);
@@ -74,64 +73,15 @@ impl Strategy for LeaseCandidate {
     }
 }
 
-/// A version by semver.org: three numbers and what comes before a release; the build does not count.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Version {
-    numbers: [u64; 3],
-    before: Vec<String>,
-}
-
-fn number(text: &str) -> Option<u64> {
-    let is_plain = text.bytes().all(|byte| byte.is_ascii_digit()) && (text == "0" || !text.starts_with('0'));
-    text.parse().ok().filter(|_| is_plain)
-}
-
-impl Version {
-    fn parse(text: &str) -> Option<Version> {
-        let is_word =
-            |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-        let (text, build) = text.split_once('+').map_or((text, None), |(text, build)| (text, Some(build)));
-        let (numbers, before) = text.split_once('-').map_or((text, None), |(text, before)| (text, Some(before)));
-        let numbers: Vec<u64> = numbers.split('.').map(number).collect::<Option<_>>()?;
-        let before: Vec<String> = before.iter().flat_map(|before| before.split('.')).map(str::to_owned).collect();
-        let is_good = |word: &String| {
-            is_word(word) && (number(word).is_some() || !word.bytes().all(|byte| byte.is_ascii_digit()))
-        };
-        let are_good = before.iter().all(is_good) && build.is_none_or(|build| build.split('.').all(is_word));
-        Some(Version { numbers: numbers.try_into().ok()?, before }).filter(|_| are_good)
-    }
-}
-
-impl Ord for Version {
-    fn cmp(&self, other: &Version) -> Ordering {
-        let word = |one: &String, other: &String| match (number(one), number(other)) {
-            (Some(one), Some(other)) => one.cmp(&other),
-            (Some(_), None) => Ordering::Less,
-            (None, Some(_)) => Ordering::Greater,
-            (None, None) => one.cmp(other),
-        };
-        let release = match (self.before.is_empty(), other.before.is_empty()) {
-            (true, true) => Ordering::Equal,
-            (true, false) => Ordering::Greater,
-            (false, true) => Ordering::Less,
-            (false, false) => {
-                let words = self.before.iter().zip(&other.before).map(|(one, other)| word(one, other));
-                words.into_iter().find(|order| order.is_ne()).unwrap_or(self.before.len().cmp(&other.before.len()))
-            }
-        };
-        self.numbers.cmp(&other.numbers).then(release)
-    }
-}
-
-impl PartialOrd for Version {
-    fn partial_cmp(&self, other: &Version) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
+/// The numbers of a prerelease must fit in 64 bits, too.
+fn parse_version(text: &str) -> Option<Semver> {
+    let fits = |word: &String| word.parse::<u64>().is_ok() || !word.bytes().all(|byte| byte.is_ascii_digit());
+    Semver::parse(text).ok().filter(|version| version.before.iter().all(fits))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Version;
+    use super::parse_version;
     use crate::check::testing::{each_change_is_refused, each_is_refused, each_prints};
     use crate::strategy::Part;
 
@@ -146,11 +96,22 @@ spec: {leaseName: l, binaryVersion: 1.36.0, emulationVersion: 1.35.0, strategy: 
     #[test]
     fn versions_are_ordered_as_semver_has_it() {
         let sorted = ["1.0.0-1", "1.0.0-2", "1.0.0-10", "1.0.0-a", "1.0.0-a.1", "1.0.0", "1.2.0", "1.10.0"];
-        let versions: Vec<Version> = sorted.iter().map(|text| Version::parse(text).unwrap()).collect();
-        assert!(versions.is_sorted_by(|one, other| one < other), "{versions:?}");
-        assert_eq!(Version::parse("1.0.0+x"), Version::parse("1.0.0"));
-        for bad in ["", "1", "1.0", "01.0.0", "1.0.0-", "1.0.0-01", "1.0.0+", "v1.0.0", "1.0.0.0"] {
-            assert_eq!(Version::parse(bad), None, "{bad}");
+        let versions: Vec<_> = sorted.iter().map(|text| parse_version(text).unwrap()).collect();
+        assert!(versions.is_sorted_by(|one, other| one.order(other).is_lt()), "{versions:?}");
+        assert!(parse_version("1.0.0+x").unwrap().order(&parse_version("1.0.0").unwrap()).is_eq());
+        for bad in [
+            "",
+            "1",
+            "1.0",
+            "01.0.0",
+            "1.0.0-",
+            "1.0.0-01",
+            "1.0.0+",
+            "v1.0.0",
+            "1.0.0.0",
+            "1.0.0-99999999999999999999",
+        ] {
+            assert_eq!(parse_version(bad), None, "{bad}");
         }
     }
 

@@ -1,19 +1,10 @@
 //! The group `coordination.k8s.io`: who leads, and who could.
 
-mod lease;
-mod lease_candidate;
+pub(crate) mod lease;
+pub(crate) mod lease_candidate;
 
 use crate::check::{Cursor, names};
-use crate::strategy::{Errors, Strategy};
-
-/// What decides about a resource of this group.
-pub(crate) fn strategy(resource: &str) -> Option<&'static dyn Strategy> {
-    Some(match resource {
-        "leases" => &lease::Lease,
-        "leasecandidates" => &lease_candidate::LeaseCandidate,
-        _ => return None,
-    })
-}
+use crate::strategy::Errors;
 
 /// How a leader is chosen. Upstream names the field twice.
 fn election(strategy: &Cursor<'_>, errors: &mut Errors) {

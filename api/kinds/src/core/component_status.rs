@@ -8,7 +8,7 @@ use crate::check::Cursor;
 use crate::strategy::{Cell, Strategy};
 
 #[derive(Debug)]
-pub(super) struct ComponentStatus;
+pub(crate) struct ComponentStatus;
 
 impl Strategy for ComponentStatus {
     fn cells(&self, object: &Object) -> Vec<Cell> {

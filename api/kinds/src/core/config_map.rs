@@ -7,7 +7,7 @@ use fairlead_api::field::{Error, Path};
 use fairlead_api::object::Object;
 
 use crate::check::{Cursor, names};
-use crate::strategy::{Cell, Context, Errors, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Strategy};
 
 const BYTES_MAX: usize = 1 << 20;
 
@@ -15,10 +15,6 @@ const BYTES_MAX: usize = 1 << 20;
 pub(crate) struct ConfigMap;
 
 impl Strategy for ConfigMap {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {
         let (data, binary, mut errors) =
             (Cursor::field(object, "data"), Cursor::field(object, "binaryData"), Errors::new());
@@ -43,17 +39,7 @@ impl Strategy for ConfigMap {
 
     fn validate_update(&self, context: &Context<'_>, object: &Object, old: &Object) -> Errors {
         let mut errors = Errors::new();
-        if Cursor::field(old, "immutable").truth() {
-            let immutable = Cursor::field(object, "immutable");
-            if !immutable.truth() {
-                immutable.forbidden(&mut errors, "field is immutable when `immutable` is set");
-            }
-            for name in ["data", "binaryData"] {
-                if object.fields.get(name) != old.fields.get(name) {
-                    Cursor::field(object, name).forbidden(&mut errors, "field is immutable when `immutable` is set");
-                }
-            }
-        }
+        immutable_data(object, old, &["data", "binaryData"], &mut errors);
         errors.extend(self.validate(context, object));
         errors
     }
@@ -71,6 +57,16 @@ fn value_key(key: &str, value: &Cursor<'_>, errors: &mut Errors) {
 /// Bytes behind padded base64.
 pub(crate) fn decoded_len(base64: &str) -> usize {
     base64.len() / 4 * 3 - base64.bytes().rev().take_while(|byte| *byte == b'=').count()
+}
+
+/// Complains of changes to these fields, and to `immutable` itself, once that is set.
+pub(super) fn immutable_data(object: &Object, old: &Object, fields: &[&str], errors: &mut Errors) {
+    let is_set = Cursor::field(old, "immutable").truth();
+    for name in
+        ["immutable"].iter().chain(fields).filter(|name| is_set && object.fields.get(name) != old.fields.get(name))
+    {
+        Cursor::field(object, name).forbidden(errors, "field is immutable when `immutable` is set");
+    }
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ const MANAGER: (&str, &str) = ("endpoints.kubernetes.io/managed-by", "endpoint-c
 const SHOWN_MAX: usize = 3;
 
 #[derive(Debug)]
-pub(super) struct Endpoints;
+pub(crate) struct Endpoints;
 
 impl Strategy for Endpoints {
     fn writes(&self) -> Writes {
@@ -23,8 +23,8 @@ impl Strategy for Endpoints {
     }
 
     fn default(&self, object: &mut Object) {
-        for subset in edit::maps(&mut object.fields, "subsets") {
-            edit::maps(subset, "ports").for_each(|port| edit::text(port, "protocol", "TCP"));
+        for subset in object.fields.maps_mut("subsets") {
+            subset.maps_mut("ports").for_each(|port| edit::fill(port, "protocol", "TCP"));
         }
     }
 

@@ -11,7 +11,6 @@ use fairlead_api::object::{Map, Object, Value};
 use fairlead_api::quantity::{Format, Quantity};
 
 use crate::check::{Cursor, names, resources};
-use crate::edit;
 use crate::strategy::{Context, Errors, Strategy, Writes};
 
 /// The largest integer that still has thousandths.
@@ -19,7 +18,7 @@ const WITH_MILLI_MAX: i64 = i64::MAX / 1000;
 const LISTS: [&str; 5] = ["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"];
 
 #[derive(Debug)]
-pub(super) struct LimitRange;
+pub(crate) struct LimitRange;
 
 impl Strategy for LimitRange {
     fn writes(&self) -> Writes {
@@ -28,7 +27,7 @@ impl Strategy for LimitRange {
 
     fn default(&self, object: &mut Object) {
         let Some(Value::Map(spec)) = object.fields.get_mut("spec") else { return };
-        for limit in edit::maps(spec, "limits") {
+        for limit in spec.maps_mut("limits") {
             LISTS.iter().for_each(|list| resources::round(limit, list));
             if limit.text("type") == Some("Container") {
                 // The order matters: what is filled in fills in.

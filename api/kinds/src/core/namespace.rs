@@ -9,26 +9,22 @@ use fairlead_api::object::{Object, Value};
 use crate::check::{Cursor, metadata, names};
 use crate::edit;
 use crate::generic::{keep, keep_other_part};
-use crate::strategy::{Cell, Context, Errors, Part, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Part, Strategy};
 
 const NAME_LABEL: &str = "kubernetes.io/metadata.name";
 const FINALIZER: &str = "kubernetes";
 
 #[derive(Debug)]
-pub(super) struct Namespace;
+pub(crate) struct Namespace;
 
 impl Strategy for Namespace {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn name_problems(&self, name: &str, is_prefix: bool) -> Vec<String> {
         names::dns_label(name, is_prefix)
     }
 
     fn default(&self, object: &mut Object) {
         label_by_name(object);
-        edit::text(object.fields.map_entry("status"), "phase", "Active");
+        edit::fill(object.fields.map_entry("status"), "phase", "Active");
     }
 
     fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {

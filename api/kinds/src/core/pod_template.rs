@@ -9,7 +9,7 @@ use super::pod::template;
 use crate::check::Cursor;
 use crate::edit::map;
 use crate::generic::{labels_text, news};
-use crate::strategy::{Cell, Context, Errors, Generation, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Generation, Strategy};
 
 #[derive(Debug)]
 pub(crate) struct PodTemplate;
@@ -19,10 +19,6 @@ fn valid(object: &Object, errors: &mut Errors) {
 }
 
 impl Strategy for PodTemplate {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn generation(&self) -> Generation {
         Generation::Content
     }
@@ -40,9 +36,7 @@ impl Strategy for PodTemplate {
     }
 
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {
-        let mut errors = Errors::new();
-        valid(object, &mut errors);
-        errors
+        Errors::of(|errors| valid(object, errors))
     }
 
     fn validate_update(&self, _: &Context<'_>, object: &Object, old: &Object) -> Errors {

@@ -7,18 +7,14 @@ use fairlead_api::object::{Map, Object, Value};
 
 use super::pod::template;
 use crate::check::{Cursor, counts};
-use crate::edit::{map, number};
-use crate::generic::{keep_other_part, labels_text, news};
-use crate::strategy::{Cell, Context, Errors, Generation, Part, Propagation, Strategy, Writes};
+use crate::edit::{fill, map};
+use crate::generic::{labels_text, news};
+use crate::strategy::{Cell, Context, Errors, Generation, Part, Propagation, Strategy};
 
 #[derive(Debug)]
 pub(crate) struct ReplicationController;
 
 impl Strategy for ReplicationController {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn generation(&self) -> Generation {
         Generation::Spec
     }
@@ -40,29 +36,22 @@ impl Strategy for ReplicationController {
             }
         }
         let spec = object.fields.map_entry("spec");
-        number(spec, "replicas", 1);
+        fill(spec, "replicas", 1);
         if let Some(pods) = map(spec, "template") {
             template::default(pods);
         }
     }
 
     fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {
-        object.fields.remove("status");
-        template::disabled(map(object.fields.map_entry("spec"), "template"), None);
+        template::prepare_create(object);
     }
 
     fn prepare_update(&self, context: &Context<'_>, object: &mut Object, old: &Object) {
-        keep_other_part(context.part, object, old);
-        if context.part == Part::Main {
-            let before = old.fields.get("spec").and_then(|spec| spec.at(&["template"]));
-            template::disabled(map(object.fields.map_entry("spec"), "template"), before);
-        }
+        template::prepare_update(context.part, object, old);
     }
 
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {
-        let mut errors = Errors::new();
-        valid(object, &mut errors);
-        errors
+        Errors::of(|errors| valid(object, errors))
     }
 
     fn validate_update(&self, context: &Context<'_>, object: &Object, old: &Object) -> Errors {

@@ -9,29 +9,21 @@ use fairlead_api::field::Error;
 use fairlead_api::object::{Object, Value};
 
 use crate::check::{Cursor, internal, resources};
-use crate::strategy::{Cell, Context, Errors, Part, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Part, Strategy};
 
 const EXISTS_ONLY: &str = "must be 'Exists' when scope is any of ResourceQuotaScopeTerminating, ResourceQuotaScopeNotTerminating, \
     ResourceQuotaScopeBestEffort, ResourceQuotaScopeNotBestEffort or ResourceQuotaScopeCrossNamespacePodAffinity";
 
 #[derive(Debug)]
-pub(super) struct ResourceQuota;
+pub(crate) struct ResourceQuota;
 
 impl Strategy for ResourceQuota {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn default(&self, object: &mut Object) {
         for (part, list) in [("spec", "hard"), ("status", "hard"), ("status", "used")] {
             if let Some(Value::Map(part)) = object.fields.get_mut(part) {
                 resources::round(part, list);
             }
         }
-    }
-
-    fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {
-        object.fields.remove("status");
     }
 
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {

@@ -9,26 +9,22 @@ use fairlead_api::field::{Error, Path};
 use fairlead_api::json;
 use fairlead_api::object::{Object, Value};
 
-use super::config_map::decoded_len;
+use super::config_map::{decoded_len, immutable_data};
 use super::key_pair;
 use crate::check::{Cursor, names};
 use crate::edit;
-use crate::strategy::{Cell, Context, Errors, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Strategy};
 
 const BYTES_MAX: usize = 1 << 20;
 const ACCOUNT: &str = "kubernetes.io/service-account.name";
 
 #[derive(Debug)]
-pub(super) struct Secret;
+pub(crate) struct Secret;
 
 impl Strategy for Secret {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     /// `stringData` is a way to write `data`, and never stored.
     fn default(&self, object: &mut Object) {
-        edit::text(&mut object.fields, "type", "Opaque");
+        edit::fill(&mut object.fields, "type", "Opaque");
         if let Some(Value::Map(texts)) = object.fields.remove("stringData")
             && !texts.is_empty()
         {
@@ -55,15 +51,7 @@ impl Strategy for Secret {
     fn validate_update(&self, context: &Context<'_>, object: &Object, old: &Object) -> Errors {
         let mut errors = Errors::new();
         Cursor::field(object, "type").immutable(&mut errors, &Cursor::field(old, "type"));
-        if Cursor::field(old, "immutable").truth() {
-            let said = "field is immutable when `immutable` is set";
-            if !Cursor::field(object, "immutable").truth() {
-                Cursor::field(object, "immutable").forbidden(&mut errors, said);
-            }
-            if object.fields.get("data") != old.fields.get("data") {
-                Cursor::field(object, "data").forbidden(&mut errors, said);
-            }
-        }
+        immutable_data(object, old, &["data"], &mut errors);
         errors.extend(self.validate(context, object));
         errors
     }

@@ -5,18 +5,14 @@
 use fairlead_api::object::{Object, Value};
 
 use crate::edit;
-use crate::strategy::{Cell, Context, Strategy, Writes};
+use crate::strategy::{Cell, Context, Strategy};
 
 const MOUNTABLE_SECRETS: &str = "kubernetes.io/enforce-mountable-secrets";
 
 #[derive(Debug)]
-pub(super) struct ServiceAccount;
+pub(crate) struct ServiceAccount;
 
 impl Strategy for ServiceAccount {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {
         keep_names(object);
     }

@@ -8,8 +8,9 @@ use fairlead_api::object::Object;
 
 use crate::check::{Cursor, internal, names};
 use crate::edit;
-use crate::generic::keep_other_part_whole;
-use crate::strategy::{Cell, Context, Errors, Generation, Part, Strategy, Writes};
+use crate::generic::{keep_other_part_whole, reset_fields_whole};
+use crate::rule_table::{all_alone, has_all};
+use crate::strategy::{Cell, Context, Errors, Generation, Part, Strategy};
 
 const PRECEDENCE: i64 = 1_000;
 const PRECEDENCE_MAX: i64 = 10_000;
@@ -40,20 +41,12 @@ const FIXED: [(&str, &str); 2] = [
 pub(crate) struct FlowSchema;
 
 impl Strategy for FlowSchema {
-    fn writes(&self) -> Writes {
-        super::WRITES
-    }
-
     fn generation(&self) -> Generation {
         Generation::Spec
     }
 
     fn default(&self, object: &mut Object) {
-        edit::number(object.fields.map_entry("spec"), "matchingPrecedence", PRECEDENCE);
-    }
-
-    fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {
-        object.fields.remove("status");
+        edit::fill(object.fields.map_entry("spec"), "matchingPrecedence", PRECEDENCE);
     }
 
     fn prepare_update(&self, context: &Context<'_>, object: &mut Object, old: &Object) {
@@ -79,9 +72,7 @@ impl Strategy for FlowSchema {
         if context.part != Part::Status {
             return self.validate(context, object);
         }
-        let mut errors = Errors::new();
-        super::conditions(&Cursor::field(object, "status"), &mut errors);
-        errors
+        Errors::of(|errors| super::conditions(&Cursor::field(object, "status"), errors))
     }
 
     fn rows_by(&self) -> Option<[&'static str; 2]> {
@@ -89,7 +80,7 @@ impl Strategy for FlowSchema {
     }
 
     fn reset_fields(&self, part: Part) -> &'static [&'static [&'static str]] {
-        super::reset_fields(part)
+        reset_fields_whole(part)
     }
 
     fn cells(&self, object: &Object) -> Vec<Cell> {
@@ -179,17 +170,6 @@ fn who(who: &Cursor<'_>, is_account: bool, errors: &mut Errors) {
         _ if !is_account => {}
         "" => namespace.required(errors, "must specify namespace for service account"),
         text => namespace.invalid_each(errors, names::dns_label(text, false)),
-    }
-}
-
-fn has_all(list: &Cursor<'_>) -> bool {
-    list.items().any(|each| each.text() == "*")
-}
-
-/// Complains when `*` stands with others.
-fn all_alone(list: &Cursor<'_>, others: &str, errors: &mut Errors) {
-    if list.len() > 1 && has_all(list) {
-        list.invalid(errors, format!("if '*' is present, must not specify other {others}"));
     }
 }
 

@@ -1,7 +1,7 @@
 //! flowcontrol.apiserver.k8s.io: which requests wait for which.
 
-mod flow_schema;
-mod priority_level;
+pub(crate) mod flow_schema;
+pub(crate) mod priority_level;
 
 use std::collections::BTreeSet;
 
@@ -9,24 +9,7 @@ use fairlead_api::json;
 use fairlead_api::object::Value;
 
 use crate::check::Cursor;
-use crate::strategy::{Errors, Part, Strategy, Writes};
-
-const WRITES: Writes = Writes { create_on_update: false, unconditional_update: true };
-
-pub(crate) fn strategy(resource: &str) -> Option<&'static dyn Strategy> {
-    Some(match resource {
-        "flowschemas" => &flow_schema::FlowSchema,
-        "prioritylevelconfigurations" => &priority_level::PriorityLevel,
-        _ => return None,
-    })
-}
-
-fn reset_fields(part: Part) -> &'static [&'static [&'static str]] {
-    match part {
-        Part::Main => &[&["status"]],
-        _ => &[&["metadata"], &["spec"]],
-    }
-}
+use crate::strategy::Errors;
 
 /// The spec that an object of this name must have, if it is one without which no server can be.
 fn fixed(specs: &[(&str, &str)], name: &str) -> Option<Value> {

@@ -9,8 +9,8 @@ use fairlead_api::object::{Map, Object, Value};
 
 use crate::check::{Cursor, internal};
 use crate::edit;
-use crate::generic::keep_other_part_whole;
-use crate::strategy::{Cell, Context, Errors, Generation, Part, Strategy, Writes};
+use crate::generic::{keep_other_part_whole, reset_fields_whole};
+use crate::strategy::{Cell, Context, Errors, Generation, Part, Strategy};
 
 const EXEMPT: &str = "exempt";
 const SHARES: i64 = 30;
@@ -31,10 +31,6 @@ const FIXED: [(&str, &str); 2] = [
 pub(crate) struct PriorityLevel;
 
 impl Strategy for PriorityLevel {
-    fn writes(&self) -> Writes {
-        super::WRITES
-    }
-
     fn generation(&self) -> Generation {
         Generation::Spec
     }
@@ -43,20 +39,16 @@ impl Strategy for PriorityLevel {
         let Some(spec) = edit::map(&mut object.fields, "spec") else { return };
         for (name, shares) in [(EXEMPT, 0), ("limited", SHARES)] {
             if let Some(level) = edit::map(spec, name) {
-                edit::number(level, "nominalConcurrencyShares", shares);
-                edit::number(level, "lendablePercent", 0);
+                edit::fill(level, "nominalConcurrencyShares", shares);
+                edit::fill(level, "lendablePercent", 0);
             }
         }
         let response = edit::map(spec, "limited").and_then(|limited| edit::map(limited, "limitResponse"));
         if let Some(queuing) = response.and_then(|response| edit::map(response, "queuing")) {
             for (name, value) in [("handSize", 8i64), ("queues", 64), ("queueLengthLimit", 50)] {
-                edit::number(queuing, name, value);
+                edit::fill(queuing, name, value);
             }
         }
-    }
-
-    fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {
-        object.fields.remove("status");
     }
 
     fn prepare_update(&self, context: &Context<'_>, object: &mut Object, old: &Object) {
@@ -80,13 +72,11 @@ impl Strategy for PriorityLevel {
         if context.part != Part::Status {
             return self.validate(context, object);
         }
-        let mut errors = Errors::new();
-        super::conditions(&Cursor::field(object, "status"), &mut errors);
-        errors
+        Errors::of(|errors| super::conditions(&Cursor::field(object, "status"), errors))
     }
 
     fn reset_fields(&self, part: Part) -> &'static [&'static [&'static str]] {
-        super::reset_fields(part)
+        reset_fields_whole(part)
     }
 
     fn cells(&self, object: &Object) -> Vec<Cell> {

@@ -10,7 +10,7 @@ use fairlead_api::object::{Object, Value};
 
 use super::ingress_class::CLASS_ANNOTATION;
 use crate::check::{Cursor, domains, ip, names, ports};
-use crate::strategy::{Cell, Context, Errors, Generation, Part, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Generation, Part, Strategy};
 
 const HOSTS_SHOWN_MAX: usize = 3;
 /// What no path may hold where its segments count.
@@ -28,16 +28,8 @@ struct Kept {
 }
 
 impl Strategy for Ingress {
-    fn writes(&self) -> Writes {
-        super::WRITES
-    }
-
     fn generation(&self) -> Generation {
         Generation::Spec
-    }
-
-    fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {
-        object.fields.remove("status");
     }
 
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {

@@ -9,7 +9,7 @@ use fairlead_api::object::Object;
 use super::ingress::reference;
 use crate::check::{Cursor, domains, names};
 use crate::edit;
-use crate::strategy::{Cell, Context, Errors, Generation, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Generation, Strategy};
 
 /// How ingresses named their class before they had a field for it.
 pub(super) const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
@@ -20,10 +20,6 @@ const CONTROLLER_BYTES_MAX: usize = 250;
 pub(crate) struct IngressClass;
 
 impl Strategy for IngressClass {
-    fn writes(&self) -> Writes {
-        super::WRITES
-    }
-
     fn generation(&self) -> Generation {
         Generation::Spec
     }
@@ -31,7 +27,7 @@ impl Strategy for IngressClass {
     fn default(&self, object: &mut Object) {
         let spec = edit::map(&mut object.fields, "spec");
         if let Some(parameters) = spec.and_then(|spec| edit::map(spec, "parameters")) {
-            edit::text(parameters, "scope", "Cluster");
+            edit::fill(parameters, "scope", "Cluster");
         }
     }
 

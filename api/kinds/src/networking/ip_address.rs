@@ -7,16 +7,12 @@ use fairlead_api::field::Path;
 use fairlead_api::object::Object;
 
 use crate::check::{Cursor, internal, ip, names};
-use crate::strategy::{Cell, Context, Errors, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Strategy};
 
 #[derive(Debug)]
 pub(crate) struct IpAddress;
 
 impl Strategy for IpAddress {
-    fn writes(&self) -> Writes {
-        super::WRITES
-    }
-
     fn name_problems(&self, name: &str, _: bool) -> Vec<String> {
         let mut errors = Errors::new();
         ip::address(&Path::default(), name, &mut errors);

@@ -9,7 +9,7 @@ use fairlead_api::selector::Labels;
 
 use crate::check::{Cursor, ip, ports, selector};
 use crate::edit;
-use crate::strategy::{Cell, Context, Errors, Generation, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Generation, Strategy};
 
 /// Both directions: the rules' field, the peers' field in a rule, the policy's type.
 const DIRECTIONS: [(&str, &str, &str); 2] = [("ingress", "from", "Ingress"), ("egress", "to", "Egress")];
@@ -18,10 +18,6 @@ const DIRECTIONS: [(&str, &str, &str); 2] = [("ingress", "from", "Ingress"), ("e
 pub(crate) struct NetworkPolicy;
 
 impl Strategy for NetworkPolicy {
-    fn writes(&self) -> Writes {
-        super::WRITES
-    }
-
     fn generation(&self) -> Generation {
         Generation::Spec
     }
@@ -35,8 +31,8 @@ impl Strategy for NetworkPolicy {
             spec.insert("policyTypes", types.iter().map(|each| Value::from(*each)).collect::<Vec<_>>());
         }
         for (rules, ..) in DIRECTIONS {
-            for rule in edit::maps(spec, rules) {
-                edit::maps(rule, "ports").for_each(|port| edit::text(port, "protocol", "TCP"));
+            for rule in spec.maps_mut(rules) {
+                rule.maps_mut("ports").for_each(|port| edit::fill(port, "protocol", "TCP"));
             }
         }
     }

@@ -8,7 +8,7 @@ use fairlead_api::object::Object;
 
 use crate::check::{Cursor, internal, ip};
 use crate::generic::keep_other_part_whole;
-use crate::strategy::{Cell, Context, Errors, Part, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Part, Strategy};
 
 const NETWORKS_MAX: usize = 2;
 
@@ -16,14 +16,6 @@ const NETWORKS_MAX: usize = 2;
 pub(crate) struct ServiceCidr;
 
 impl Strategy for ServiceCidr {
-    fn writes(&self) -> Writes {
-        super::WRITES
-    }
-
-    fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {
-        object.fields.remove("status");
-    }
-
     fn prepare_update(&self, context: &Context<'_>, object: &mut Object, old: &Object) {
         keep_other_part_whole(context.part, object, old);
     }

@@ -19,7 +19,7 @@ pub(crate) struct PodDisruptionBudget;
 impl Strategy for PodDisruptionBudget {
     fn writes(&self) -> Writes {
         // Evictions count on nobody writing over them.
-        Writes { create_on_update: false, unconditional_update: false }
+        Writes::CONDITIONAL
     }
 
     fn name_problems(&self, name: &str, is_prefix: bool) -> Vec<String> {
@@ -32,10 +32,6 @@ impl Strategy for PodDisruptionBudget {
 
     fn generation(&self) -> Generation {
         Generation::Spec
-    }
-
-    fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {
-        object.fields.remove("status");
     }
 
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {

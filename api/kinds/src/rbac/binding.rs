@@ -28,10 +28,10 @@ impl Strategy for Binding {
     }
 
     fn default(&self, object: &mut Object) {
-        edit::text(object.fields.map_entry("roleRef"), "apiGroup", GROUP);
-        for subject in edit::maps(&mut object.fields, "subjects") {
+        edit::fill(object.fields.map_entry("roleRef"), "apiGroup", GROUP);
+        for subject in object.fields.maps_mut("subjects") {
             if matches!(subject.text("kind"), Some("User" | "Group")) {
-                edit::text(subject, "apiGroup", GROUP);
+                edit::fill(subject, "apiGroup", GROUP);
             }
         }
     }

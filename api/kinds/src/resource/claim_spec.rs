@@ -20,21 +20,21 @@ const ONE_FORM: &str = "exactly one of `exactly` or `firstAvailable` is required
 /// Fills in how many devices are asked for.
 pub(super) fn default(spec: &mut Map) {
     let Some(devices) = edit::map(spec, "devices") else { return };
-    for request in edit::maps(devices, "requests") {
+    for request in devices.maps_mut("requests") {
         if let Some(exactly) = edit::map(request, "exactly") {
             default_count(exactly);
         }
-        edit::maps(request, "firstAvailable").for_each(default_count);
+        request.maps_mut("firstAvailable").for_each(default_count);
     }
 }
 
 fn default_count(request: &mut Map) {
-    edit::text(request, "allocationMode", "ExactCount");
+    edit::fill(request, "allocationMode", "ExactCount");
     if request.text("allocationMode") == Some("ExactCount") {
-        edit::number(request, "count", 1);
+        edit::fill(request, "count", 1);
     }
-    for toleration in edit::maps(request, "tolerations") {
-        edit::text(toleration, "operator", "Equal");
+    for toleration in request.maps_mut("tolerations") {
+        edit::fill(toleration, "operator", "Equal");
     }
 }
 

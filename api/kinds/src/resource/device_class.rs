@@ -7,7 +7,7 @@ use fairlead_api::object::Object;
 
 use super::words;
 use crate::check::{Cursor, resources};
-use crate::strategy::{Cell, Context, Errors, Generation, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Generation, Strategy};
 
 const CONFIGS_MAX: usize = 32;
 
@@ -15,10 +15,6 @@ const CONFIGS_MAX: usize = 32;
 pub(crate) struct DeviceClass;
 
 impl Strategy for DeviceClass {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn generation(&self) -> Generation {
         Generation::Spec
     }

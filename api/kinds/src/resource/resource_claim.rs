@@ -10,24 +10,16 @@ use super::claim_spec::{self, Requests};
 use crate::check::{Cursor, internal};
 use crate::edit;
 use crate::generic;
-use crate::strategy::{Cell, Context, Errors, Part, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Part, Strategy};
 
 #[derive(Debug)]
 pub(crate) struct ResourceClaim;
 
 impl Strategy for ResourceClaim {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn default(&self, object: &mut Object) {
         if let Some(spec) = edit::map(&mut object.fields, "spec") {
             claim_spec::default(spec);
         }
-    }
-
-    fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {
-        object.fields.remove("status");
     }
 
     fn prepare_update(&self, context: &Context<'_>, object: &mut Object, old: &Object) {
@@ -38,9 +30,7 @@ impl Strategy for ResourceClaim {
     }
 
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {
-        let mut errors = Errors::new();
-        claim_spec::judge(&Cursor::field(object, "spec"), &mut errors);
-        errors
+        Errors::of(|errors| claim_spec::judge(&Cursor::field(object, "spec"), errors))
     }
 
     fn validate_update(&self, context: &Context<'_>, object: &Object, old: &Object) -> Errors {

@@ -8,16 +8,12 @@ use fairlead_api::object::Object;
 use super::claim_spec;
 use crate::check::{Cursor, internal, metadata};
 use crate::edit;
-use crate::strategy::{Cell, Context, Errors, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Strategy};
 
 #[derive(Debug)]
 pub(crate) struct ResourceClaimTemplate;
 
 impl Strategy for ResourceClaimTemplate {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn default(&self, object: &mut Object) {
         if let Some(spec) = edit::map(&mut object.fields, "spec").and_then(|spec| edit::map(spec, "spec")) {
             claim_spec::default(spec);

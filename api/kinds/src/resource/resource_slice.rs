@@ -10,7 +10,7 @@ use fairlead_api::time::{Instant, Precision};
 use super::{device, words};
 use crate::check::Cursor;
 use crate::edit;
-use crate::strategy::{Cell, Context, Errors, Generation, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Generation, Strategy};
 
 const DEVICES_MAX: usize = 128;
 /// When devices have taints or count in common, which takes more time.
@@ -25,10 +25,6 @@ const SEVERAL_PLACES: &str = "exactly one of `nodeName`, `nodeSelector`, `allNod
 pub(crate) struct ResourceSlice;
 
 impl Strategy for ResourceSlice {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn generation(&self) -> Generation {
         Generation::Spec
     }
@@ -66,9 +62,9 @@ impl Strategy for ResourceSlice {
 /// Says since when taints are there, and drops what is not supported yet.
 fn prepare(object: &mut Object, now: Instant) {
     let Some(spec) = edit::map(&mut object.fields, "spec") else { return };
-    for device in edit::maps(spec, "devices") {
-        for taint in edit::maps(device, "taints") {
-            edit::text(taint, "timeAdded", &now.format(Precision::Seconds));
+    for device in spec.maps_mut("devices") {
+        for taint in device.maps_mut("taints") {
+            edit::fill(taint, "timeAdded", now.format(Precision::Seconds));
         }
         device.remove("nodeAllocatableResourceMappings");
         let attributes = edit::map(device, "attributes").into_iter().flat_map(|attributes| attributes.iter_mut());

@@ -158,11 +158,7 @@ pub(super) fn json_object(raw: &Cursor<'_>, bytes_max: usize, errors: &mut Error
     let encoded = match raw.value() {
         Value::Null => return raw.required(errors, ""),
         Value::Raw(text) => text.as_bytes().to_vec(),
-        value => {
-            let mut encoded = Vec::new();
-            json::encode_value(&mut encoded, value);
-            encoded
-        }
+        value => json::to_vec(value),
     };
     if encoded.len() > bytes_max {
         errors.push(Error::too_long(raw.path(), bytes_max));

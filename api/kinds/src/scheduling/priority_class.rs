@@ -7,7 +7,7 @@ use fairlead_api::object::Object;
 
 use crate::check::Cursor;
 use crate::edit;
-use crate::strategy::{Cell, Context, Errors, Generation, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Generation, Strategy};
 
 const SYSTEM: &str = "system-";
 const USERS_MAX: i64 = 1_000_000_000;
@@ -18,16 +18,12 @@ const OF_SYSTEM: [(&str, i64); 2] =
 pub(crate) struct PriorityClass;
 
 impl Strategy for PriorityClass {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn generation(&self) -> Generation {
         Generation::Own
     }
 
     fn default(&self, object: &mut Object) {
-        edit::text(&mut object.fields, "preemptionPolicy", "PreemptLowerPriority");
+        edit::fill(&mut object.fields, "preemptionPolicy", "PreemptLowerPriority");
     }
 
     fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {

@@ -11,25 +11,29 @@ use fairlead_api::object::{Object, Value};
 use crate::check::Cursor;
 use crate::edit;
 use crate::generic::keep_other_part;
-use crate::strategy::{Cell, Context, Errors, Generation, Strategy};
+use crate::strategy::{Cell, Context, Errors, Generation, Strategy, Writes};
 
 const SECONDS_MIN: i64 = 600;
 const SECONDS_MAX: i64 = 1 << 32;
 
 #[derive(Debug)]
-pub(super) struct CsiDriver;
+pub(crate) struct CsiDriver;
 
 impl Strategy for CsiDriver {
+    fn writes(&self) -> Writes {
+        Writes::CONDITIONAL
+    }
+
     fn generation(&self) -> Generation {
         Generation::Own
     }
 
     fn default(&self, object: &mut Object) {
         let spec = object.fields.map_entry("spec");
-        edit::truth(spec, "attachRequired", true);
-        edit::text(spec, "fsGroupPolicy", "ReadWriteOnceWithFSType");
+        edit::fill(spec, "attachRequired", true);
+        edit::fill(spec, "fsGroupPolicy", "ReadWriteOnceWithFSType");
         for name in ["podInfoOnMount", "storageCapacity", "requiresRepublish", "seLinuxMount"] {
-            edit::truth(spec, name, false);
+            edit::fill(spec, name, false);
         }
         if edit::list(spec, "volumeLifecycleModes").is_empty() {
             spec.insert("volumeLifecycleModes", vec![Value::from("Persistent")]);

@@ -10,14 +10,18 @@ use fairlead_api::object::{Map, Object, Value};
 use crate::check::{Cursor, internal, names};
 use crate::core::volume_source::csi_driver;
 use crate::edit;
-use crate::strategy::{Cell, Context, Errors, Strategy};
+use crate::strategy::{Cell, Context, Errors, Strategy, Writes};
 
 const ID_BYTES_MAX: usize = 256;
 
 #[derive(Debug)]
-pub(super) struct CsiNode;
+pub(crate) struct CsiNode;
 
 impl Strategy for CsiNode {
+    fn writes(&self) -> Writes {
+        Writes::CONDITIONAL
+    }
+
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {
         let (spec, mut errors, mut known) = (Cursor::field(object, "spec"), Errors::new(), HashSet::new());
         for driver in spec.get("drivers").items() {

@@ -8,12 +8,12 @@ use fairlead_api::object::Object;
 use crate::check::{Cursor, internal, names, resources, selector};
 use crate::core::node_selector::deprecated_label;
 use crate::edit;
-use crate::strategy::{Cell, Context, Errors, Strategy};
+use crate::strategy::{Cell, Context, Errors, Strategy, Writes};
 
 const SELECTOR: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.LabelSelector";
 
 #[derive(Debug)]
-pub(super) struct CsiStorageCapacity;
+pub(crate) struct CsiStorageCapacity;
 
 impl CsiStorageCapacity {
     fn judge(object: &Object, takes_bad_values: bool) -> Errors {
@@ -27,6 +27,10 @@ impl CsiStorageCapacity {
 }
 
 impl Strategy for CsiStorageCapacity {
+    fn writes(&self) -> Writes {
+        Writes::CONDITIONAL
+    }
+
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {
         CsiStorageCapacity::judge(object, false)
     }

@@ -14,22 +14,18 @@ use crate::core::node_selector::deprecated_label;
 use crate::edit;
 use crate::rule_table::Problem::{Duplicate, Required};
 use crate::rule_table::{occurrences, repeats, report};
-use crate::strategy::{Cell, Context, Errors, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Strategy};
 
 const DEFAULT: [&str; 2] =
     ["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
 
 #[derive(Debug)]
-pub(super) struct StorageClass;
+pub(crate) struct StorageClass;
 
 impl Strategy for StorageClass {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn default(&self, object: &mut Object) {
-        edit::text(&mut object.fields, "reclaimPolicy", "Delete");
-        edit::text(&mut object.fields, "volumeBindingMode", "Immediate");
+        edit::fill(&mut object.fields, "reclaimPolicy", "Delete");
+        edit::fill(&mut object.fields, "volumeBindingMode", "Immediate");
     }
 
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {

@@ -9,19 +9,19 @@ use fairlead_api::object::Object;
 use crate::check::{Cursor, internal, names};
 use crate::core::{persistent_volume, volume_source};
 use crate::edit;
-use crate::generic::keep_other_part_whole;
-use crate::strategy::{Cell, Context, Errors, Part, Strategy};
+use crate::generic::{keep_other_part_whole, reset_fields_whole};
+use crate::strategy::{Cell, Context, Errors, Part, Strategy, Writes};
 
 const METADATA_BYTES_MAX: usize = 256 << 10;
 const MESSAGE_BYTES_MAX: usize = 1024;
 const ONE: &str = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
 
 #[derive(Debug)]
-pub(super) struct VolumeAttachment;
+pub(crate) struct VolumeAttachment;
 
 impl Strategy for VolumeAttachment {
-    fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {
-        object.fields.remove("status");
+    fn writes(&self) -> Writes {
+        Writes::CONDITIONAL
     }
 
     fn prepare_update(&self, context: &Context<'_>, object: &mut Object, old: &Object) {
@@ -61,10 +61,7 @@ impl Strategy for VolumeAttachment {
     }
 
     fn reset_fields(&self, part: Part) -> &'static [&'static [&'static str]] {
-        match part {
-            Part::Main => &[&["status"]],
-            _ => &[&["metadata"], &["spec"]],
-        }
+        reset_fields_whole(part)
     }
 
     fn cells(&self, object: &Object) -> Vec<Cell> {

@@ -6,16 +6,12 @@ use fairlead_api::object::Object;
 
 use super::parameters;
 use crate::check::Cursor;
-use crate::strategy::{Cell, Context, Errors, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Strategy};
 
 #[derive(Debug)]
-pub(super) struct VolumeAttributesClass;
+pub(crate) struct VolumeAttributesClass;
 
 impl Strategy for VolumeAttributesClass {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {
         let (all, mut errors) = (Cursor::field(object, "parameters"), Errors::new());
         parameters::driver(&Cursor::field(object, "driverName"), &mut errors);

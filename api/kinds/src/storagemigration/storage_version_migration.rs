@@ -17,11 +17,7 @@ pub(crate) struct StorageVersionMigration;
 
 impl Strategy for StorageVersionMigration {
     fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: false }
-    }
-
-    fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {
-        object.fields.remove("status");
+        Writes::CONDITIONAL
     }
 
     fn validate(&self, _: &Context<'_>, object: &Object) -> Errors {

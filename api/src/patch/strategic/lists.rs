@@ -15,19 +15,14 @@ use crate::text;
 type Identity = Vec<u8>;
 
 fn identity(element: &Value, found: &Found) -> Result<Identity, Error> {
-    let mut text = Vec::new();
-    json::encode_value(&mut text, found.key_of(element)?);
+    let text = json::to_vec(found.key_of(element)?);
     Ok(text)
 }
 
 /// The same for an element of the object, where a key that Go holds by value may be absent.
 fn identity_there(element: &Value, found: &Found) -> Result<Identity, Error> {
     match (identity(element, found), found.key_shown) {
-        (Err(Error::NoKey(..)), Some(shape)) => {
-            let mut text = Vec::new();
-            json::encode_value(&mut text, &json::zero(Schema::builtin().shape(shape)));
-            Ok(text)
-        }
+        (Err(Error::NoKey(..)), Some(shape)) => Ok(json::to_vec(&json::zero(Schema::builtin().shape(shape)))),
         (identity, _) => identity,
     }
 }
@@ -82,11 +77,7 @@ pub(super) fn delete(elements: &mut Vec<Value>, listed: &[Value]) -> Result<(), 
     if are_maps([&*elements, listed])? {
         return Err(Error::DeleteFrom);
     }
-    let text = |value: &Value| {
-        let mut text = Vec::new();
-        json::encode_value(&mut text, value);
-        text
-    };
+    let text = |value: &Value| json::to_vec(value);
     let listed: HashSet<Identity> = listed.iter().map(text).collect();
     elements.retain(|element| !listed.contains(&text(element)));
     Ok(())

@@ -10,10 +10,11 @@ mod headers;
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
+use fairlead_sync::Mutex;
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::io::{
     AsyncBufRead, AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
@@ -75,13 +76,9 @@ struct Streams {
 }
 
 impl Streams {
-    fn table(&self) -> MutexGuard<'_, HashMap<u32, Entry>> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn add(&self, id: u32) -> Duplex {
         let (sender, duplex) = self.link.stream(id, Arc::new(Registration { id, streams: self.clone() }));
-        let mut table = self.table();
+        let mut table = self.table.lock();
         if !self.link.ended.is_cancelled() {
             table.insert(id, Entry { sender: Some(sender), reset: duplex.writer.reset.clone() });
         }
@@ -89,7 +86,7 @@ impl Streams {
     }
 
     fn finish(&self, id: u32) {
-        if let Some(entry) = self.table().get_mut(&id) {
+        if let Some(entry) = self.table.lock().get_mut(&id) {
             entry.sender = None;
         }
     }
@@ -103,7 +100,7 @@ struct Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        let entry = self.streams.table().remove(&self.id);
+        let entry = self.streams.table.lock().remove(&self.id);
         if entry.is_some_and(|entry| entry.sender.is_some()) {
             self.streams.link.send(Frame::Reset(self.id, CANCEL), None);
         }
@@ -147,7 +144,7 @@ impl Session {
             let receiver =
                 Receiver { streams: &streams, role, decoder: Decoder::new(), accepted, responses, last_id: 0 };
             streams.link.drive(receiver.run(BufReader::new(input)), send(output, outbox, role), idle_timeout).await;
-            streams.table().clear();
+            streams.table.lock().clear();
         };
         (session, connection.boxed())
     }
@@ -228,7 +225,7 @@ impl Receiver<'_> {
 
     /// Data for a stream that is closed or no longer read is discarded.
     async fn deliver(&mut self, id: u32, piece: Bytes) {
-        let sender = self.streams.table().get(&id).and_then(|entry| entry.sender.clone());
+        let sender = self.streams.table.lock().get(&id).and_then(|entry| entry.sender.clone());
         if let Some(sender) = sender {
             drop(sender.send(piece).await);
         }
@@ -247,7 +244,7 @@ impl Receiver<'_> {
                 self.accept(id, headers).await?;
             }
             RST_STREAM => {
-                if let Some(entry) = self.streams.table().remove(&id) {
+                if let Some(entry) = self.streams.table.lock().remove(&id) {
                     entry.reset.cancel();
                 }
             }
@@ -275,7 +272,7 @@ impl Receiver<'_> {
             return Err(invalid("SPDY stream IDs must increase"));
         }
         self.last_id = id;
-        if self.role == Role::Client || self.streams.table().len() >= STREAMS_MAX {
+        if self.role == Role::Client || self.streams.table.lock().len() >= STREAMS_MAX {
             self.respond(Frame::Reset(id, REFUSED_STREAM)).await;
             return Ok(());
         }

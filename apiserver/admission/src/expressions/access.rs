@@ -3,11 +3,12 @@
 //! Source: apiserver `pkg/cel/library/authz.go`, `pkg/admission/plugin/authorizer/caching_authorizer.go`.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use fairlead_api::selector::{Fields, Labels};
 use fairlead_api::user::User;
 use fairlead_cel::{AccessCheck, Authorizer as Known, Decision as Answer};
+use fairlead_sync::Mutex;
 
 use crate::authz::{Attributes, Authorizer, Decision, ResourceTarget, Target};
 
@@ -21,7 +22,7 @@ pub(crate) struct Answers {
 
 impl Known for Answers {
     fn decide(&self, check: &AccessCheck) -> Option<Answer> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).get(check).cloned()
+        self.known.lock().get(check).cloned()
     }
 }
 
@@ -74,7 +75,7 @@ impl Answers {
                 Decision::Failed { why, .. } => (false, String::new(), Some(why)),
             };
             let answer = Answer { is_allowed, reason, error };
-            self.known.lock().unwrap_or_else(PoisonError::into_inner).insert(*check, answer);
+            self.known.lock().insert(*check, answer);
         }
     }
 }

@@ -120,10 +120,6 @@ impl HostOwnership {
 
 #[async_trait]
 impl Plugin for HostOwnership {
-    fn name(&self) -> &'static str {
-        "HostOwnership"
-    }
-
     async fn validate(&self, review: &mut Review) -> Result<(), Status> {
         let is_judged = matches!(review.operation, Operation::Create | Operation::Update)
             && JUDGED.iter().any(|it| review.is_of(&it.group, &it.resource));

@@ -9,7 +9,7 @@ use fairlead_api::object::{Map, Value};
 use super::policy::Version;
 use super::rules::{Judged, Subject, verdict};
 use super::{context, names, ports};
-use crate::parts::{containers, map, maps, text};
+use crate::parts::{containers, map, text};
 
 /// Capabilities that containers have anyway.
 pub(super) const USUAL: [&str; 13] = [
@@ -86,7 +86,7 @@ pub(super) fn host_namespaces(pod: &Subject<'_>) -> Judged {
 }
 
 pub(super) fn host_paths(pod: &Subject<'_>) -> Judged {
-    let bad = maps(pod.spec, "volumes").filter(|volume| volume.map("hostPath").is_some());
+    let bad = pod.spec.maps("volumes").filter(|volume| volume.map("hostPath").is_some());
     let bad: Vec<&str> = bad.map(|volume| text(volume, "name")).collect();
     verdict(!bad.is_empty(), "hostPath volumes", || format!("{} {}", one(bad.len(), "volume", "volumes"), quoted(&bad)))
 }
@@ -139,7 +139,7 @@ pub(super) fn proc_mount(pod: &Subject<'_>) -> Judged {
 
 pub(super) fn sysctls(pod: &Subject<'_>, version: Version) -> Judged {
     let is_safe = |name: &str| SYSCTLS.iter().any(|(each, since)| *each == name && version >= Version(*since));
-    let bad = maps(context(pod.spec), "sysctls").map(|sysctl| text(sysctl, "name")).filter(|name| !is_safe(name));
+    let bad = context(pod.spec).maps("sysctls").map(|sysctl| text(sysctl, "name")).filter(|name| !is_safe(name));
     let bad: Vec<&str> = bad.collect();
     verdict(!bad.is_empty(), "forbidden sysctls", || bad.join(", "))
 }
@@ -191,7 +191,7 @@ pub(super) fn escalation(pod: &Subject<'_>) -> Judged {
 
 pub(super) fn volumes(pod: &Subject<'_>) -> Judged {
     let bad: Vec<&Map> =
-        maps(pod.spec, "volumes").filter(|volume| !VOLUMES.iter().any(|kind| volume.get(kind).is_some())).collect();
+        pod.spec.maps("volumes").filter(|volume| !VOLUMES.iter().any(|kind| volume.get(kind).is_some())).collect();
     let kind = |volume: &&'_ Map| volume.iter().map(|(kind, _)| kind.to_owned()).find(|kind| kind != "name");
     let kinds: BTreeSet<String> =
         bad.iter().map(|volume| kind(volume).unwrap_or_else(|| "unknown".to_owned())).collect();

@@ -28,7 +28,7 @@ use fairlead_api::status::Status;
 use fairlead_api::text::quote;
 
 use super::namespaces::labels;
-use super::parts::{containers as all_containers, map, maps, spec, text};
+use super::parts::{containers as all_containers, map, spec, text};
 use super::{Operation, Plugin, Review};
 use crate::authz::Authorizer;
 use crate::objects::Objects;
@@ -186,10 +186,6 @@ impl PodSecurity {
 
 #[async_trait]
 impl Plugin for PodSecurity {
-    fn name(&self) -> &'static str {
-        "PodSecurity"
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), Status> {
         self.judge_author(review).await
     }
@@ -217,5 +213,5 @@ fn names(spec: &Map, ask: impl Fn(&Map) -> bool) -> Vec<&str> {
 
 /// The ports of a container.
 fn ports(container: &Map) -> impl Iterator<Item = &Map> {
-    maps(container, "ports")
+    container.maps("ports")
 }

@@ -13,7 +13,7 @@ use fairlead_api::selector::Labels;
 use super::super::expressions::{Code, Conditions, Programs};
 use super::super::followed::Known;
 use super::super::matching::Meant;
-use super::super::parts::{map, maps, spec, text};
+use super::super::parts::{map, spec, text};
 
 /// What a kind of policies says, compiled.
 pub(crate) trait Rules: fmt::Debug + Send + Sync + Sized + 'static {
@@ -78,7 +78,7 @@ impl<R: Rules> Policy<R> {
             let code = programs.take(&format!("spec.variables[{at}].expression"));
             (text(variable, "name").to_owned(), code.unwrap_or_else(|| Err("expression is missing".to_owned())))
         };
-        let variables = maps(spec, "variables").enumerate().map(variable).collect();
+        let variables = spec.maps("variables").enumerate().map(variable).collect();
         let parameters = spec.map("paramKind").map(|kind| {
             let version = GroupVersion::parse(text(kind, "apiVersion")).unwrap_or(GroupVersion::of("", ""));
             version.kind(text(kind, "kind").to_owned())

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::super::counts::{Asker, Count as _, error_type};
 use super::super::expressions::{Answers, Code, Input, OUT_OF_BUDGET, Programs, Scope, Stop, Surroundings};
-use super::super::parts::{maps, settled, text};
+use super::super::parts::{settled, text};
 use super::super::{Operation, Plugin, Review};
 use super::hooks::{Policy, Rules};
 use super::invocations::Invocation;
@@ -33,7 +33,7 @@ impl Rules for Mutations {
     const RESOURCES: [&'static str; 2] = ["mutatingadmissionpolicies", "mutatingadmissionpolicybindings"];
 
     fn read(spec: &Map, programs: &mut Programs) -> Mutations {
-        let mutations = maps(spec, "mutations").enumerate().map(|(at, mutation)| {
+        let mutations = spec.maps("mutations").enumerate().map(|(at, mutation)| {
             let kind = if text(mutation, "patchType") == "JSONPatch" { "jsonPatch" } else { "applyConfiguration" };
             let code = programs.take(&format!("spec.mutations[{at}].{kind}.expression"));
             code.unwrap_or_else(|| Err("expression is missing".to_owned()))
@@ -230,10 +230,6 @@ impl Mutating {
 
 #[async_trait]
 impl Plugin for Mutating {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
     fn judges_connections(&self) -> bool {
         true
     }

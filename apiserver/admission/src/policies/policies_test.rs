@@ -286,10 +286,6 @@ struct Late;
 
 #[async_trait::async_trait]
 impl Plugin for Late {
-    fn name(&self) -> &'static str {
-        "Late"
-    }
-
     async fn admit(&self, review: &mut Review) -> Result<(), fairlead_api::status::Status> {
         if let Some(pod) = review.object.as_mut().filter(|pod| pod.labels().any(|(key, _)| key == "seen")) {
             pod.fields.map_entry("spec").insert("hostname", "changed");

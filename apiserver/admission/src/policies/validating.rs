@@ -94,11 +94,7 @@ impl Verdict {
 
 /// A violation as the audit log has it, in Go's order of fields.
 fn failure(policy: &str, binding: &Binding, violation: &Violation) -> String {
-    let quoted = |text: &str| {
-        let mut out = Vec::new();
-        json::encode_value(&mut out, &Value::from(text));
-        String::from_utf8_lossy(&out).into_owned()
-    };
+    let quoted = |text: &str| json::to_string(&Value::from(text));
     let actions: Vec<String> = binding.actions.iter().map(|action| text::quote(action)).collect();
     format!(
         r#"[{{"message":{},"policy":{},"binding":{},"expressionIndex":{},"validationActions":[{}]}}]"#,
@@ -174,10 +170,6 @@ impl Validating {
 
 #[async_trait]
 impl Plugin for Validating {
-    fn name(&self) -> &'static str {
-        "ValidatingAdmissionPolicy"
-    }
-
     fn judges_connections(&self) -> bool {
         true
     }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::super::counts::error_type;
 use super::super::expressions::{Code, Held, OUT_OF_BUDGET, Programs, Scope, Stop, Surroundings};
-use super::super::parts::{maps, text};
+use super::super::parts::text;
 use super::hooks::{Policy, Rules};
 
 /// The longest message that an expression may make.
@@ -44,7 +44,7 @@ impl Rules for Validations {
     const RESOURCES: [&'static str; 2] = ["validatingadmissionpolicies", "validatingadmissionpolicybindings"];
 
     fn read(spec: &Map, programs: &mut Programs) -> Validations {
-        let validations = maps(spec, "validations").enumerate().map(|(at, validation)| {
+        let validations = spec.maps("validations").enumerate().map(|(at, validation)| {
             let path = format!("spec.validations[{at}]");
             Validation {
                 code: programs.take(&format!("{path}.expression")).unwrap_or_else(missing),
@@ -58,7 +58,7 @@ impl Rules for Validations {
             }
         });
         let validations = validations.collect();
-        let annotations = maps(spec, "auditAnnotations").enumerate().map(|(at, annotation)| {
+        let annotations = spec.maps("auditAnnotations").enumerate().map(|(at, annotation)| {
             let code = programs.take(&format!("spec.auditAnnotations[{at}].valueExpression"));
             (text(annotation, "key").to_owned(), code.unwrap_or_else(missing))
         });

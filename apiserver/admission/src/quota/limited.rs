@@ -4,11 +4,14 @@
 
 use std::sync::Arc;
 
-use fairlead_api::object::{Map, Object};
+use fairlead_api::object::Object;
 use fairlead_api::status::Status;
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::{ResourceQuota, ScopedResourceSelectorRequirement as Requirement};
+use fairlead_typed::quota::scopes;
 use serde::Deserialize;
 
-use super::{amounts, counts, scopes, usage};
+use super::{amounts, counts, usage};
 use crate::Review;
 
 /// The settings' versions and kinds.
@@ -44,11 +47,8 @@ struct Scope {
 }
 
 impl Scope {
-    fn selector(&self) -> Map {
-        let values = self.values.iter().cloned().map(fairlead_api::object::Value::String).collect::<Vec<_>>();
-        let mut selector: Map = [("operator", self.operator.as_str())].into_iter().collect();
-        selector.insert("values", values);
-        selector
+    fn requirement(&self) -> Requirement {
+        Requirement::default().with_operator(self.operator.as_str()).with_values(&self.values)
     }
 }
 
@@ -75,15 +75,16 @@ impl Settings {
         if !missing.is_empty() {
             return Err(review.forbidden(&format!("insufficient quota to consume: {}", missing.join(","))));
         }
-        let is_in = |scope: &str, selector: &Map| scopes::is_in(&resource, object, scope, selector);
+
         let is_covered = |name: &str| {
-            quotas
-                .iter()
-                .any(|quota| scopes::all(quota).any(|(scope, selector)| scope == name && is_in(scope, selector)))
+            let mut all = quotas.iter().flat_map(|quota| scopes(ResourceQuota::from_ref(quota).spec()));
+            all.any(|scope| scope.0 == name && usage::is_in(scope, &resource, object))
         };
         let wanted = self.limited_resources.iter().flat_map(|limited| &limited.match_scopes);
-        let uncovered =
-            wanted.filter(|scope| is_in(&scope.scope_name, &scope.selector()) && !is_covered(&scope.scope_name));
+        let uncovered = wanted.filter(|scope| {
+            usage::is_in((&scope.scope_name, Some(&scope.requirement())), &resource, object)
+                && !is_covered(&scope.scope_name)
+        });
         let uncovered: Vec<String> = uncovered
             .map(|scope| format!("{{{} {} [{}]}}", scope.scope_name, scope.operator, scope.values.join(" ")))
             .collect();

@@ -11,7 +11,6 @@
 //! Source: apiserver `pkg/admission/plugin/resourcequota/controller.go`.
 
 pub(super) mod limited;
-mod scopes;
 mod usage;
 
 use std::collections::BTreeSet;
@@ -23,12 +22,14 @@ use fairlead_api::gvk::GroupResource;
 use fairlead_api::object::{Map, Object};
 use fairlead_api::status::{Reason, Status};
 use fairlead_kinds::check::resources::quantity;
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::ResourceQuota as Quota;
+use fairlead_typed::quota::{Amounts, scopes};
 use tokio::sync::Semaphore;
 
 use super::parts::map;
 use super::{Operation, Plugin, Review};
 use crate::objects::Objects;
-use usage::Amounts;
 
 const QUOTAS: GroupResource = GroupResource::of("", "resourcequotas");
 /// Namespaces that are charged at the same time.
@@ -57,7 +58,8 @@ fn shown(amounts: &Amounts, names: &BTreeSet<&String>) -> String {
 /// Whether a quota counts an object.
 fn counts(quota: &Object, resource: &GroupResource, object: &Object) -> bool {
     let hard = map(map(&quota.fields, "status"), "hard");
-    hard.iter().any(|(name, _)| usage::concerns(resource, name)) && scopes::covers(quota, resource, object)
+    hard.iter().any(|(name, _)| usage::concerns(resource, name))
+        && scopes(Quota::from_ref(quota).spec()).all(|scope| usage::is_in(scope, resource, object))
 }
 
 /// What a write adds to a quota that counts its object.
@@ -176,10 +178,6 @@ fn charged(review: &Review, object: &Object, quotas: &[Arc<Object>]) -> Result<V
 
 #[async_trait]
 impl Plugin for ResourceQuota {
-    fn name(&self) -> &'static str {
-        "ResourceQuota"
-    }
-
     async fn validate(&self, review: &mut Review) -> Result<(), Status> {
         let is_meant = !review.namespace.is_empty() && review.kind.kind != "Namespace" && usage::is_counted(review);
         match review.object.as_ref().filter(|_| is_meant) {

@@ -5,17 +5,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fairlead_api::gvk::GroupResource;
-use fairlead_api::object::{Map, Object, Value};
-use fairlead_api::quantity::{Format, Quantity};
+use fairlead_api::object::{Object, Value};
+use fairlead_api::quantity::Quantity;
 use fairlead_kinds::check::resources::{is_extended, is_huge_page, is_native, quantity};
-use fairlead_kinds::pod_needs;
+use fairlead_kinds::{pod_class, pod_needs};
+use fairlead_typed::Kind as _;
+use fairlead_typed::core_v1::{PersistentVolumeClaim, ScopedResourceSelectorRequirement, Service};
+use fairlead_typed::quota::{
+    self, Amounts, DEVICE_CLASS, STORAGE_CLASS, count, of_resource_claim, of_service, of_volume_claim,
+};
+use fairlead_typed::resource_v1::ResourceClaim;
 
-use crate::parts::{map, maps, spec, text};
-use crate::resize::class;
+use crate::parts::{map, spec, text};
 use crate::{Operation, Review};
-
-/// Amounts by the names that quotas have for them.
-pub(super) type Amounts = BTreeMap<String, Quantity>;
 
 /// Resources whose plain name counts them as well.
 const PLAIN: [&str; 4] = ["configmaps", "replicationcontrollers", "resourcequotas", "secrets"];
@@ -34,15 +36,6 @@ const OF_PODS: [&str; 10] = [
 /// What each container must say for itself if a quota counts it.
 const NEEDED: [&str; 6] = ["cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"];
 const OF_CLAIMS: [&str; 2] = ["persistentvolumeclaims", "requests.storage"];
-const BY_CLASS: &str = ".storageclass.storage.k8s.io/";
-const DEVICES: &str = ".deviceclass.resource.k8s.io/devices";
-/// Devices of a request for all there are.
-const ALL_DEVICES: i64 = 32;
-
-fn count(number: usize) -> Quantity {
-    Quantity::from_i64(i64::try_from(number).unwrap_or(i64::MAX), Format::DecimalSi)
-}
-
 /// Whether a write can use up anything.
 pub(super) fn is_counted(review: &Review) -> bool {
     let (is_new, is_update) = (review.operation == Operation::Create, review.operation == Operation::Update);
@@ -72,9 +65,10 @@ pub(super) fn concerns(resource: &GroupResource, name: &str) -> bool {
         }
         ("", "services") => matches!(name, "services" | "services.nodeports" | "services.loadbalancers"),
         ("", "persistentvolumeclaims") => {
-            OF_CLAIMS.contains(&name) || name.split_once(BY_CLASS).is_some_and(|(_, what)| OF_CLAIMS.contains(&what))
+            OF_CLAIMS.contains(&name)
+                || name.split_once(STORAGE_CLASS).is_some_and(|(_, what)| OF_CLAIMS.contains(&what))
         }
-        ("resource.k8s.io", "resourceclaims") => name.ends_with(DEVICES),
+        ("resource.k8s.io", "resourceclaims") => name.ends_with(DEVICE_CLASS),
         ("", plain) => plain == name && PLAIN.contains(&name),
         _ => false,
     }
@@ -84,9 +78,9 @@ pub(super) fn concerns(resource: &GroupResource, name: &str) -> bool {
 pub(super) fn of(resource: &GroupResource, object: &Object) -> Amounts {
     let mut used = match (resource.group.as_ref(), resource.resource.as_ref()) {
         ("", "pods") => pod(object),
-        ("", "services") => service(object),
-        ("", "persistentvolumeclaims") => claim(object),
-        ("resource.k8s.io", "resourceclaims") => devices(object),
+        ("", "services") => of_service(Service::from_ref(object)),
+        ("", "persistentvolumeclaims") => of_volume_claim(PersistentVolumeClaim::from_ref(object)),
+        ("resource.k8s.io", "resourceclaims") => of_resource_claim(ResourceClaim::from_ref(object)),
         ("", plain) if PLAIN.contains(&plain) => [(plain.to_owned(), count(1))].into(),
         _ => Amounts::new(),
     };
@@ -139,7 +133,7 @@ pub(super) fn missing(resource: &GroupResource, object: &Object, names: &[&str])
         return None;
     }
     let mut missing: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for container in ["containers", "initContainers"].into_iter().flat_map(|field| maps(spec(object), field)) {
+    for container in ["containers", "initContainers"].into_iter().flat_map(|field| spec(object).maps(field)) {
         let resources = map(container, "resources");
         let amounts = |list| map(resources, list).iter().filter_map(|(name, amount)| Some((name, quantity(amount)?)));
         let said = named(amounts("requests"), amounts("limits"));
@@ -154,61 +148,11 @@ pub(super) fn missing(resource: &GroupResource, object: &Object, names: &[&str])
     (!said.is_empty()).then(|| format!("must specify {}", said.join("; ")))
 }
 
-fn service(object: &Object) -> Amounts {
-    let spec = spec(object);
-    let (ports, kind) = (spec.list("ports").len(), text(spec, "type"));
-    let is_balanced = kind == "LoadBalancer";
-    let allocates = spec.get("allocateLoadBalancerNodePorts").and_then(Value::as_bool) != Some(false);
-    let chosen = maps(spec, "ports").filter(|port| port.get("nodePort").is_some()).count();
-    let node_ports = match kind {
-        "NodePort" => ports,
-        "LoadBalancer" if allocates => ports,
-        "LoadBalancer" => chosen,
-        _ => 0,
-    };
-    [("services", 1), ("services.nodeports", node_ports), ("services.loadbalancers", usize::from(is_balanced))]
-        .into_iter()
-        .map(|(name, number)| (name.to_owned(), count(number)))
-        .collect()
-}
-
-fn claim(object: &Object) -> Amounts {
-    let asked = map(map(spec(object), "resources"), "requests").get("storage").and_then(quantity);
-    let given = map(map(&object.fields, "status"), "allocatedResources").get("storage").and_then(quantity);
-    // Storage is counted in whole bytes.
-    let whole = |amount: Quantity| {
-        if amount.milli_value() % 1000 == 0 { amount } else { Quantity::from_i64(amount.value(), amount.format()) }
-    };
-    let storage = asked.map(|asked| given.filter(|given| *given > asked).unwrap_or(asked)).map(whole);
-    let mut used = Amounts::from([(OF_CLAIMS[0].to_owned(), count(1))]);
-    used.extend(storage.map(|storage| (OF_CLAIMS[1].to_owned(), storage)));
-    let class = class(object);
-    if !class.is_empty() {
-        let by_class: Vec<_> =
-            used.iter().map(|(name, amount)| (format!("{class}{BY_CLASS}{name}"), amount.clone())).collect();
-        used.extend(by_class);
-    }
-    used
-}
-
-fn devices(object: &Object) -> Amounts {
-    let wanted = |request: &Map| {
-        let number = match text(request, "allocationMode") {
-            "All" => ALL_DEVICES,
-            _ => request.get("count").and_then(Value::as_int).unwrap_or(1),
-        };
-        (format!("{}{DEVICES}", text(request, "deviceClassName")), Quantity::from_i64(number, Format::DecimalSi))
-    };
-    let mut used = Amounts::new();
-    for request in maps(map(spec(object), "devices"), "requests") {
-        let mut most = Amounts::new();
-        for (name, number) in request.map("exactly").into_iter().chain(maps(request, "firstAvailable")).map(wanted) {
-            let kept = most.entry(name).or_insert_with(|| number.clone());
-            *kept = number.max(kept.clone());
-        }
-        for (name, number) in most {
-            used.entry(name).and_modify(|sum| *sum = sum.plus(&number)).or_insert(number);
-        }
-    }
-    used
+/// Whether an object is in a scope.
+pub(super) fn is_in(
+    scope: (&str, Option<&ScopedResourceSelectorRequirement>),
+    resource: &GroupResource,
+    object: &Object,
+) -> bool {
+    quota::is_in(scope, &resource.to_string(), object, |pod| pod_class(pod.fields.get("spec").unwrap_or(&Value::Null)))
 }

@@ -66,7 +66,7 @@ impl Webhooks {
 
     /// Somebody whom this bundle of certificates vouches for, and to whom we are this one.
     pub(super) fn remote(&self, bundle: &str, identity: &Identity) -> Result<Remote, Failure> {
-        let mut remotes = self.remotes.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut remotes = self.remotes.lock();
         // Only a certificate makes connections differ.
         let shown = identity.pair.as_ref().map(|(certificate, _)| certificate.clone()).unwrap_or_default();
         let key = (bundle.to_owned(), shown);

@@ -12,7 +12,7 @@ mod call;
 mod review;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -22,6 +22,7 @@ use fairlead_api::patch::{self, Strictness};
 use fairlead_api::schema::Registry;
 use fairlead_api::status::Status;
 use fairlead_api::text::quote;
+use fairlead_sync::Mutex;
 use futures::future::join_all;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -30,7 +31,7 @@ use super::counts::{Asked, Asker, Count as _};
 use super::expressions::{Answers, Conditions, Input, Programs, Scope, Surroundings};
 use super::followed::{Followed, Known};
 use super::matching::{Found, Meant};
-use super::parts::{maps, settled, text, versioned};
+use super::parts::{settled, text, versioned};
 use super::{Plugin, Review};
 use crate::authz::Authorizer;
 use crate::metrics;
@@ -105,7 +106,7 @@ struct Hook {
 impl Hook {
     fn read_all(configuration: &Object) -> impl Iterator<Item = Hook> {
         let mut programs = Programs::new(configuration);
-        maps(&configuration.fields, "webhooks").enumerate().map(move |(at, fields)| Hook {
+        configuration.fields.maps("webhooks").enumerate().map(move |(at, fields)| Hook {
             configuration: configuration.name().to_owned(),
             key: format!("{}/{}/{at}", configuration.name(), text(fields, "name")),
             meant: Meant::webhook(fields),
@@ -332,10 +333,6 @@ impl Notes {
 
 #[async_trait]
 impl Plugin for Webhooks {
-    fn name(&self) -> &'static str {
-        self.phase.plugin()
-    }
-
     fn judges_connections(&self) -> bool {
         true
     }
@@ -398,7 +395,7 @@ mod tests {
             let identity = Identity { pair: Some(pair.clone()), authorization: None };
             assert!(webhooks.remote(&bundle, &identity).is_ok());
         }
-        assert_eq!(webhooks.remotes.lock().unwrap().len(), 2);
+        assert_eq!(webhooks.remotes.lock().len(), 2);
     }
 
     /// A server whose answer is the response without its uid.

@@ -10,11 +10,11 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use fairlead_api::time::{Instant, Precision};
+use fairlead_sync::Mutex;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
@@ -69,7 +69,7 @@ impl Log {
     }
 
     fn write(&self, line: &str) -> io::Result<()> {
-        let mut out = self.out.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut out = self.out.lock();
         let line = format!("{line}\n");
         if let Out::File { bytes, .. } = &*out
             && self.options.bytes_max > 0

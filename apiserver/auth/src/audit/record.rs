@@ -1,12 +1,13 @@
 //! What is written down about one request, while it is under way.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use axum::body::Body;
 use bytes::Bytes;
 use fairlead_api::status::Status;
 use fairlead_api::time::Precision;
 use fairlead_api::user::User;
+use fairlead_sync::Mutex;
 use http::Request;
 use http::header::USER_AGENT;
 
@@ -75,10 +76,6 @@ impl Record {
         Record { auditor, wish, call, uri, verb, user, sources, agent, reference, later }
     }
 
-    fn later(&self) -> MutexGuard<'_, Later> {
-        self.later.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Whether the request's body is wanted.
     pub fn wants_request(&self) -> bool {
         self.wish.level >= Level::Request
@@ -91,27 +88,27 @@ impl Record {
 
     /// The request's body.
     pub fn requested(&self, body: &Bytes, content_type: &str) {
-        self.later().request_object = objects::to_json(body, content_type, self.wish.omits_managed_fields);
+        self.later.lock().request_object = objects::to_json(body, content_type, self.wish.omits_managed_fields);
     }
 
     /// The answer's body.
     pub fn responded(&self, body: &[u8], content_type: &str) {
-        self.later().response_object = objects::to_json(body, content_type, self.wish.omits_managed_fields);
+        self.later.lock().response_object = objects::to_json(body, content_type, self.wish.omits_managed_fields);
     }
 
     /// How the answer begins.
     pub fn answered(&self, status: Option<Arc<Status>>, code: u16) {
-        self.later().status = Some((status, code));
+        self.later.lock().status = Some((status, code));
     }
 
     /// As whom the user acts, and by which verb it may; an empty one is the old way.
     pub fn impersonated(&self, user: Arc<User>, constraint: &str) {
-        self.later().impersonated = Some((user, constraint.to_owned()));
+        self.later.lock().impersonated = Some((user, constraint.to_owned()));
     }
 
     /// Writes the last event: the request is over, and so it may never have been answered.
     pub fn close(&self) {
-        let mut later = self.later();
+        let mut later = self.later.lock();
         if later.status.is_none() {
             let message = "Connection closed early".to_owned();
             later.status = Some((Some(Arc::new(Status { message, ..Status::success(None) })), 200));
@@ -128,7 +125,7 @@ impl Record {
 
     /// Writes the event of a stage; `false` if the request must not go on for that.
     pub fn write(&self, stage: Stage) -> bool {
-        let mut later = self.later();
+        let mut later = self.later.lock();
         if self.wish.omitted.contains(&stage) || later.is_over {
             return true;
         }

@@ -8,15 +8,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use fairlead_apiserver_base::metrics::Access;
 
+use super::cached::Cached;
 use super::service_account::OldKeyUses;
 use super::{Authenticated, Authenticator, Known, Peer, Refused, Tokens, headers};
 use crate::call::Call;
-use crate::expiring::{Expiring, Key};
 
 /// How long a known token is believed without asking again, as upstream.
 const KNOWN_FOR: Duration = Duration::from_secs(10);
-const KNOWN_MAX: usize = 32_768;
-
 /// Several who know tokens: the first that knows one wins, and a false one is refused if nobody does.
 #[derive(Clone, Debug, Default)]
 pub struct TokenChain(pub Vec<Arc<dyn Tokens>>);
@@ -39,17 +37,17 @@ impl Tokens for TokenChain {
 /// Authenticates requests by their tokens. Also a [`Tokens`] itself, with the same memory, for reviews of tokens.
 #[derive(Debug)]
 pub struct Bearer {
-    tokens: TokenChain,
+    tokens: Cached<TokenChain>,
     /// What tokens must be for to be taken from requests.
     pub(super) audiences: Vec<String>,
-    known: Expiring<Known>,
+
     old_key_uses: Option<OldKeyUses>,
 }
 
 impl Bearer {
     /// Asks these; the apiserver's audiences are those that a request's token must hold for.
     pub fn new(tokens: TokenChain, audiences: Vec<String>) -> Bearer {
-        Bearer { tokens, audiences, known: Expiring::new(KNOWN_MAX), old_key_uses: None }
+        Bearer { tokens: Cached::new(tokens, KNOWN_FOR, Duration::ZERO), audiences, old_key_uses: None }
     }
 
     /// Also reports who uses a token of an old key.
@@ -63,24 +61,12 @@ impl Bearer {
             uses.record(holder, fairlead_client::clock::now().seconds);
         }
     }
-
-    async fn look_up(&self, token: &str, audiences: &[String]) -> Result<Option<Known>, Refused> {
-        let key = Key::of([token].into_iter().chain(audiences.iter().map(String::as_str)));
-        if let Some(known) = self.known.get(&key) {
-            return Ok(Some(known));
-        }
-        let known = self.tokens.know(token, audiences).await?;
-        if let Some(known) = &known {
-            self.known.put(key, known.clone(), KNOWN_FOR);
-        }
-        Ok(known)
-    }
 }
 
 #[async_trait]
 impl Tokens for Bearer {
     async fn know(&self, token: &str, audiences: &[String]) -> Result<Option<Known>, Refused> {
-        Ok(self.look_up(token, audiences).await?.inspect(|known| self.record_use(known)))
+        Ok(self.tokens.know(token, audiences).await?.inspect(|known| self.record_use(known)))
     }
 }
 
@@ -88,7 +74,7 @@ impl Tokens for Bearer {
 impl Authenticator for Bearer {
     async fn authenticate(&self, head: &http::request::Parts, _: &Peer) -> Result<Option<Authenticated>, Refused> {
         let Some(token) = headers::token(&head.headers)? else { return Ok(None) };
-        let known = self.look_up(&token, &self.audiences).await?;
+        let known = self.tokens.know(&token, &self.audiences).await?;
         let known = known.ok_or_else(|| Refused::because("invalid bearer token"))?;
         // The repeated check of an open request has no call. It is no use of the token: the client may have a new one by now.
         if let Some(call) = head.extensions.get::<Arc<Call>>() {

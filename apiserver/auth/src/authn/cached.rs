@@ -44,6 +44,7 @@ impl<T: Tokens> Tokens for Cached<T> {
         let known = self.tokens.know(token, audiences).await?;
         match &known {
             Some(known) => self.accepted.put(key, known.clone(), self.accepted_ttl),
+            None if self.unknown_ttl.is_zero() => {}
             None => self.unknown.put(key, (), self.unknown_ttl),
         }
         Ok(known)

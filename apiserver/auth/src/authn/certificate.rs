@@ -2,11 +2,12 @@
 //!
 //! Source: apiserver `pkg/authentication/request/x509/x509.go`.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use fairlead_api::user::User;
+use fairlead_sync::RwLock;
 use fairlead_tls::{Certificate, Purpose, Roots};
 use prometheus::Histogram;
 use sha2::{Digest, Sha256};
@@ -69,12 +70,12 @@ impl Authorities {
     /// Trusts only these CAs from the next request on. After an error the previous CAs stay.
     pub fn replace(&self, pem: &[u8]) -> Result<(), BadAuthorities> {
         let bundle = Bundle::read(pem)?;
-        *self.bundle.write().unwrap_or_else(PoisonError::into_inner) = bundle;
+        *self.bundle.write() = bundle;
         Ok(())
     }
 
     fn current(&self) -> Arc<Bundle> {
-        Arc::clone(&self.bundle.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.bundle.read())
     }
 
     /// The CAs that are trusted now.

@@ -1,8 +1,9 @@
 //! Tokens of issuers that a file names, which may be replaced while the apiserver runs.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use async_trait::async_trait;
+use fairlead_sync::RwLock;
 
 use super::{Known, Refused, TokenChain, Tokens};
 
@@ -13,14 +14,14 @@ pub struct Changing(RwLock<Arc<TokenChain>>);
 impl Changing {
     /// Goes on with other issuers. Who was known a moment ago still is, for as long as [`Bearer`](super::Bearer) remembers.
     pub fn replace(&self, next: TokenChain) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
+        *self.0.write() = Arc::new(next);
     }
 }
 
 #[async_trait]
 impl Tokens for Changing {
     async fn know(&self, token: &str, audiences: &[String]) -> Result<Option<Known>, Refused> {
-        let current = Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner));
+        let current = Arc::clone(&self.0.read());
         current.know(token, audiences).await
     }
 }

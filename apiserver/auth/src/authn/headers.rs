@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use fairlead_api::text::percent_decode;
 use http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
 use http::{HeaderMap, HeaderValue};
 
@@ -42,19 +43,7 @@ pub(super) fn extra(headers: &HeaderMap, prefix: &str) -> BTreeMap<String, Vec<S
 
 /// With `%2f` and the like decoded; as it is if something about it is wrong.
 fn unescaped(key: &str) -> String {
-    let (mut bytes, mut rest) = (Vec::with_capacity(key.len()), key.as_bytes());
-    while let [first, more @ ..] = rest {
-        rest = more;
-        if *first != b'%' {
-            bytes.push(*first);
-            continue;
-        }
-        let digit = |at: usize| more.get(at).and_then(|byte| char::from(*byte).to_digit(16));
-        let Some((high, low)) = digit(0).zip(digit(1)) else { return key.to_owned() };
-        bytes.push((high * 16 + low) as u8);
-        rest = &more[2..];
-    }
-    String::from_utf8(bytes).unwrap_or_else(|_| key.to_owned())
+    percent_decode(key).and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_else(|| key.to_owned())
 }
 
 /// The bearer token of a request, if it has one.

@@ -35,12 +35,12 @@ fn user_info(User { name, uid, groups, extra }: &User) -> Map {
 }
 
 /// The user of a `UserInfo`.
-pub(super) fn user_out_of(info: &Map) -> User {
+pub(crate) fn user_out_of(info: &Map, name_field: &str) -> User {
     let text = |name| info.text(name).unwrap_or_default().to_owned();
     let texts = |map: &Map, name: &str| map.texts(name).map(str::to_owned).collect::<Vec<_>>();
     let extra = info.map("extra").into_iter().flat_map(|extra| extra.iter().map(move |(key, _)| (extra, key)));
     User {
-        name: text("username"),
+        name: text(name_field),
         uid: text("uid"),
         groups: texts(info, "groups"),
         extra: extra.map(|(extra, key)| (key.to_owned(), texts(extra, key))).collect(),
@@ -151,7 +151,7 @@ mod tests {
         let review = SelfReview { world: Arc::new(Still::default()) };
         let answer = review.answer(&Info::default(), &Arc::new(user.clone()), question).await.unwrap();
         let info = answer.fields.map("status").and_then(|status| status.map("userInfo")).unwrap();
-        assert_eq!(user_out_of(info), user);
+        assert_eq!(user_out_of(info, "username"), user);
         assert!(answer.creation_timestamp().is_some());
     }
 }

@@ -38,7 +38,7 @@ impl Tokens for WebhookTokens {
         if let (false, Some(error)) = (is_known, status.text("error")) {
             return Err(Refused::because(error));
         }
-        let user = status.map("user").filter(|_| is_known).map(user_out_of);
+        let user = status.map("user").filter(|_| is_known).map(|info| user_out_of(info, "username"));
         let told: Vec<_> = status.texts("audiences").map(str::to_owned).collect();
         let held = shared(if told.is_empty() { &self.audiences } else { &told }, audiences);
         Ok(user.zip(held).map(|(user, held)| Known::of(user, held)))

@@ -16,6 +16,7 @@ use fairlead_kinds::check::Cursor;
 
 use super::{Attributes, Authorizer, Decision, ResourceTarget, Target, selectors};
 use crate::answer::Answer;
+use crate::authn::reviews::user_out_of;
 use crate::request::Info;
 
 /// The API group of reviews.
@@ -59,7 +60,7 @@ impl Answer for AccessReview {
         }
         let empty = Map::new();
         let spec = object.fields.map("spec").unwrap_or(&empty);
-        let whom = if self.whose == Whose::Own { Arc::clone(user) } else { Arc::new(user_of(spec)) };
+        let whom = if self.whose == Whose::Own { Arc::clone(user) } else { Arc::new(user_out_of(spec, "user")) };
         let (attributes, problems) = attributes(spec, whom);
         let decision = self.authorizer.authorize(&attributes).await;
         object.fields.insert("status", status(decision, &problems));
@@ -100,18 +101,6 @@ fn validated(object: &Object, whose: Whose) -> Errors {
         }
     }
     errors
-}
-
-fn user_of(spec: &Map) -> User {
-    let text = |name| spec.text(name).unwrap_or_default().to_owned();
-    let texts = |map: &Map, name: &str| map.texts(name).map(str::to_owned).collect::<Vec<_>>();
-    let extra = spec.map("extra").into_iter().flat_map(|extra| extra.iter().map(move |(key, _)| (extra, key)));
-    User {
-        name: text("user"),
-        uid: text("uid"),
-        groups: texts(spec, "groups"),
-        extra: extra.map(|(extra, key)| (key.to_owned(), texts(extra, key))).collect(),
-    }
 }
 
 /// What is asked, and what of it was not understood.

@@ -1,10 +1,11 @@
 //! An authorizer that may be replaced while it is asked.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, PoisonError, RwLock};
 
 use async_trait::async_trait;
 use fairlead_api::user::User;
+use fairlead_sync::RwLock;
 
 use super::{Attributes, Authorizer, Decision, Held};
 
@@ -20,11 +21,11 @@ impl Changing {
 
     /// Goes on with another one; what is under way is decided by the old one.
     pub fn replace(&self, next: Arc<dyn Authorizer>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = next;
+        *self.0.write() = next;
     }
 
     fn current(&self) -> Arc<dyn Authorizer> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.0.read())
     }
 }
 

@@ -1,12 +1,13 @@
 //! Objects in memory, for tests of the rooms that use them. Keeps the contract of [`Objects`], and runs no strategy.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use fairlead_api::gvk::GroupResource;
 use fairlead_api::object::Object;
 use fairlead_api::status::Status;
+use fairlead_sync::Mutex;
 use tokio::sync::broadcast;
 
 use super::{Change, Follower, Objects};
@@ -41,10 +42,6 @@ fn key((resource, namespace, name): &Place) -> (String, String, String, String) 
 }
 
 impl Memory {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn put(&self, state: &mut State, place: &Place, mut object: Object) -> Arc<Object> {
         state.revision += 1;
         object.set_resource_version(&state.revision.to_string());
@@ -59,7 +56,7 @@ impl Memory {
     }
 
     fn all(&self, resource: &GroupResource, namespace: &str) -> Vec<Arc<Object>> {
-        let state = self.state();
+        let state = self.state.lock();
         let of = |(group, name, within, _): &(String, String, String, String)| {
             *group == resource.group && *name == resource.resource && (namespace.is_empty() || within == namespace)
         };
@@ -75,7 +72,7 @@ fn place(resource: &GroupResource, object: &Object) -> Place {
 impl Objects for Memory {
     async fn get(&self, resource: &GroupResource, namespace: &str, name: &str) -> Result<Option<Arc<Object>>, Status> {
         let place = (resource.clone(), namespace.to_owned(), name.to_owned());
-        Ok(self.state().objects.get(&key(&place)).cloned())
+        Ok(self.state.lock().objects.get(&key(&place)).cloned())
     }
 
     async fn get_live(
@@ -92,7 +89,7 @@ impl Objects for Memory {
     }
 
     async fn create(&self, resource: &GroupResource, object: Object) -> Result<Arc<Object>, Status> {
-        let (place, mut state) = (place(resource, &object), self.state());
+        let (place, mut state) = (place(resource, &object), self.state.lock());
         if state.objects.contains_key(&key(&place)) {
             return Err(Status::already_exists(resource, object.name()));
         }
@@ -100,7 +97,7 @@ impl Objects for Memory {
     }
 
     async fn update(&self, resource: &GroupResource, _: &str, object: Object) -> Result<Arc<Object>, Status> {
-        let (place, mut state) = (place(resource, &object), self.state());
+        let (place, mut state) = (place(resource, &object), self.state.lock());
         match state.objects.get(&key(&place)) {
             None => Err(Status::not_found(resource, object.name())),
             Some(now) if now.resource_version() != object.resource_version() => {
@@ -112,7 +109,7 @@ impl Objects for Memory {
 
     async fn delete(&self, resource: &GroupResource, namespace: &str, name: &str, uid: &str) -> Result<(), Status> {
         let place = (resource.clone(), namespace.to_owned(), name.to_owned());
-        let mut state = self.state();
+        let mut state = self.state.lock();
         match state.objects.get(&key(&place)) {
             None => Err(Status::not_found(resource, name)),
             Some(object) if !uid.is_empty() && object.uid() != uid => Err(Status::stale(resource, name)),

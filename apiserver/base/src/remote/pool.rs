@@ -5,10 +5,11 @@
 //! hyper-util's pool does not fit: its key is the URL alone, while a Service's name and address vary independently.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use fairlead_http::client::Http1Sender;
+use fairlead_sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 /// Beyond this many, the connection that has been idle longest is closed.
@@ -46,14 +47,10 @@ struct State {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pool(Arc<Mutex<State>>);
 
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Pool {
     /// Removes and returns the most recently used open connection to `destination`.
     pub(super) fn take(&self, destination: &Destination) -> Option<Connection> {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         state.idle.retain(|idle| !idle.connection.is_closed());
         let at = state.idle.iter().rposition(|idle| idle.destination == *destination)?;
         state.idle.remove(at).map(|idle| idle.connection)
@@ -61,7 +58,7 @@ impl Pool {
 
     /// Keeps a connection whose last response was read to its end.
     pub(super) fn put(&self, destination: Destination, connection: Connection) {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         if state.idle.len() == IDLE_CONNECTIONS_MAX {
             state.idle.pop_front();
         }
@@ -76,7 +73,7 @@ impl Pool {
 async fn expire(state: Weak<Mutex<State>>) {
     let next_expiry = || {
         let (shared, now) = (state.upgrade()?, Instant::now());
-        let mut state = lock(&shared);
+        let mut state = shared.lock();
         state.idle.retain(|idle| now < idle.expires);
         state.has_expiry_task = !state.idle.is_empty();
         state.idle.front().map(|idle| idle.expires)

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use ::regex::Regex;
 use fairlead_api::quantity::Quantity;
 use fairlead_kinds::check::ip::Network;
+use fairlead_kinds::check::semver::Semver;
 
 use super::access::{AccessCheck, Authorizer, Decision};
 use super::named_formats::NamedFormat;
-use super::semver::Semver;
 use super::url::Url;
 
 /// Short names in the tables of declarations, and the names that programs see.

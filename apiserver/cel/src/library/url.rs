@@ -3,11 +3,11 @@
 //! Source: Go `net/url/url.go` (`ParseRequestURI`), apiserver `pkg/cel/library/urls.go`.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::net::Ipv6Addr;
 use std::sync::Arc;
 
-use fairlead_api::text::quote;
+use fairlead_api::text::{percent_encode, quote};
 
 use super::Native;
 use super::special::Special;
@@ -224,14 +224,7 @@ fn escaped_path(path: &str) -> Result<String, String> {
     if path.bytes().all(|byte| is_among(byte, "-_.~!$&'()*+,;=:@/%[]")) {
         return Ok(path.to_owned());
     }
-    let mut out = String::with_capacity(path.len());
-    for byte in bytes {
-        match is_among(byte, "-_.~$&+,/:;=@") {
-            true => out.push(byte.into()),
-            false => write!(out, "%{byte:02X}").expect("text takes all"),
-        }
-    }
-    Ok(out)
+    Ok(percent_encode(bytes, b"$&+,/:;=@"))
 }
 
 fn url<'v>(args: &'v [Value<'_>]) -> Result<&'v Url, Error> {

@@ -5,8 +5,8 @@
 //! Source: apiextensions-apiserver `pkg/apiserver/customresource_handler.go`, `pkg/apiserver/conversion/converter.go`.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
 use base64::Engine as _;
@@ -21,13 +21,14 @@ use fairlead_api::status::Status;
 use fairlead_api::structured_merge::Types;
 use fairlead_api::table::Column;
 use fairlead_api::text::quote;
-use fairlead_crd::{Definition, Version};
+use fairlead_crd::{Definition, Scaling, Version};
 use fairlead_kinds::{Cell, Strategy};
+use fairlead_sync::Mutex;
 use sha2::{Digest, Sha256};
 
 use super::webhook::Webhook;
 use crate::registry::conversions;
-use crate::registry::model::{Converter, Model, Scaling, Selectable};
+use crate::registry::model::{Converter, Model, Selectable};
 
 const SCALE: GroupVersionKind = GroupVersionKind::of("autoscaling", "v1", "Scale");
 /// Bytes of the hash by which clients see that objects are stored otherwise than before.
@@ -64,7 +65,7 @@ impl Resources {
     /// Calls the same webhook with other settings from now on.
     pub(super) fn reconnect(&self, webhook: Webhook) {
         if let Some(current) = &self.webhook {
-            *current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(webhook);
+            *current.lock() = Arc::new(webhook);
         }
     }
 
@@ -144,7 +145,7 @@ impl Converter for Resources {
             .webhook
             .as_ref()
             .ok_or_else(|| Status::internal("no conversion webhook is configured for this resource"))?;
-        let webhook = Arc::clone(&webhook.lock().unwrap_or_else(PoisonError::into_inner));
+        let webhook = Arc::clone(&webhook.lock());
         let mut converted = webhook.convert(objects, to).await?;
         if let Some(version) = self.version(&to.version) {
             converted.iter_mut().for_each(|object| drop(version.prune(object)));
@@ -235,8 +236,7 @@ impl Model for Resources {
     }
 
     fn scaling(&self, kind: &GroupVersionKind) -> Option<Scaling> {
-        let scale = self.version(&kind.version)?.scale.clone()?;
-        Some(Scaling { replicas: scale.replicas, observed: scale.observed, selector: scale.selector })
+        self.version(&kind.version)?.scale.clone()
     }
 
     fn published(&self, kind: &GroupVersionKind) -> Custom<'_> {

@@ -14,13 +14,14 @@
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use async_trait::async_trait;
 use fairlead_api::gvk::GroupVersion;
 use fairlead_api::json;
 use fairlead_api::object::{Object, Value};
 use fairlead_api::status::Status;
+use fairlead_sync::Mutex;
 use sha2::{Digest, Sha256};
 
 use super::model::Model;
@@ -128,7 +129,7 @@ pub async fn run<T>(model: &dyn Model, mut work: impl FnMut() -> Result<T, Statu
 
 impl Conversions {
     fn lock(&self) -> MutexGuard<'_, Known> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// What has to be asked for, which is thereby taken.

@@ -43,11 +43,8 @@ pub fn distinct_owners(object: &mut Object, after_admission: bool) -> Option<Str
         return None;
     }
     let mut seen = HashSet::new();
-    let (distinct, repeated): (Vec<_>, Vec<_>) = owners.iter().cloned().partition(|owner| {
-        let mut text = Vec::new();
-        json::encode_value(&mut text, owner);
-        seen.insert(text)
-    });
+    let (distinct, repeated): (Vec<_>, Vec<_>) =
+        owners.iter().cloned().partition(|owner| seen.insert(json::to_vec(owner)));
     if repeated.is_empty() {
         return None;
     }

@@ -15,6 +15,7 @@ use fairlead_api::selector::attributes::{self, Attribute};
 use fairlead_api::status::Status;
 use fairlead_api::structured_merge::Types;
 use fairlead_api::table::{self, Column};
+use fairlead_crd::Scaling;
 use fairlead_crd::judge::Definitions;
 use fairlead_kinds::{Cell, Judged, Strategy};
 
@@ -23,17 +24,6 @@ use crate::admission::{DeviceSelectors, Expressions};
 
 /// Fields that selectors know beside name and namespace, with their values.
 pub type Selectable = Box<[(Arc<str>, Box<str>)]>;
-
-/// Where an object keeps what its `scale` subresource shows, as paths of names.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Scaling {
-    /// The replicas that are wanted.
-    pub replicas: Vec<String>,
-    /// The replicas that there are.
-    pub observed: Vec<String>,
-    /// What selects them: text, labels or a `LabelSelector`; empty for none.
-    pub selector: Vec<String>,
-}
 
 /// The nature of a resource's objects. Pure and cheap: it is asked on the path of every change.
 pub trait Model: fmt::Debug + Send + Sync {

@@ -1,10 +1,11 @@
 //! Reports each write to the change journal, also one whose outcome is unknown or whose client has left.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use fairlead_api::object::Object;
 use fairlead_apiserver_base::recorder::{Recorder, Summary, Written};
 use fairlead_apiserver_base::timeline;
+use fairlead_sync::Mutex;
 use tokio::time::Instant;
 
 use super::store::Store;
@@ -31,7 +32,7 @@ impl<'a> Recording<'a> {
     /// Notes what the next write will change.
     pub(crate) fn change(&self, old: Option<&Object>, new: &Object) {
         if let Some(recorder) = self.store.0.recorder.get() {
-            *self.summary.lock().unwrap_or_else(PoisonError::into_inner) = recorder.summarize(old, new);
+            *self.summary.lock() = recorder.summarize(old, new);
         }
     }
 
@@ -66,7 +67,7 @@ impl Drop for Commit<'_> {
         let took = timeline::step("Raft commit", self.start);
         let Recording { store, place, terms, summary } = self.recording;
         let (Some(revision), Some(recorder)) = (self.revision, store.0.recorder.get()) else { return };
-        let mut summary = summary.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut summary = summary.lock();
         recorder.record(&Written {
             revision,
             previous: self.previous,

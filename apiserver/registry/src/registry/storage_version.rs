@@ -2,12 +2,13 @@
 //!
 //! An apiserver hears of a new storage version late, and a write may be on its way by then. Either would escape a migration.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use fairlead_api::gvk::GroupResource;
 use fairlead_api::object::Object;
 use fairlead_api::status::Status;
 use fairlead_crd::storage_version;
+use fairlead_sync::Mutex;
 
 use super::Stores;
 use super::store::Store;
@@ -40,13 +41,13 @@ impl StorageVersion {
             if storage_version(&definition) != self.version {
                 return Err(outdated());
             }
-            *self.confirmed.lock().unwrap_or_else(PoisonError::into_inner) = Some(stored.revision);
+            *self.confirmed.lock() = Some(stored.revision);
         }
         Ok(stored.revision)
     }
 
     fn last_confirmed(&self) -> Option<Revision> {
-        *self.confirmed.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.confirmed.lock()
     }
 
     /// What a transaction has to compare so that it writes only while the CRD has this version.

@@ -13,7 +13,7 @@ use fairlead_kinds::{Context, Part};
 
 use super::errors::About;
 use super::fence::Fence;
-use crate::admission::{Operation, Plugin, Review, Rounds, Step, Times};
+use crate::admission::{NamedPlugin, Operation, Review, Rounds, Step, Times};
 use crate::authz::{Attributes, Authorizer, ResourceTarget, Target};
 use crate::call::Call;
 use crate::metrics;
@@ -44,7 +44,7 @@ impl Place {
 #[derive(Debug, Default)]
 pub struct Gate {
     /// Who reviews objects, in order.
-    pub plugins: Vec<Arc<dyn Plugin>>,
+    pub plugins: Vec<NamedPlugin>,
     /// Who says whether an update may create; `None` lets it.
     pub authorizer: Option<Arc<dyn Authorizer>>,
     /// What reviewers take; `None` where nobody wants to know.
@@ -54,7 +54,7 @@ pub struct Gate {
 impl Gate {
     /// With these reviewers, which are measured.
     pub fn new(
-        plugins: Vec<Arc<dyn Plugin>>,
+        plugins: Vec<NamedPlugin>,
         authorizer: Option<Arc<dyn Authorizer>>,
         metrics: &metrics::Admission,
     ) -> Gate {
@@ -128,8 +128,8 @@ impl Terms {
     }
 
     /// Who reviews writes of this kind, and at which place in the chain.
-    fn plugins(&self, operation: Operation) -> impl Iterator<Item = (usize, &Arc<dyn Plugin>)> {
-        let judges = move |plugin: &Arc<dyn Plugin>| operation != Operation::Connect || plugin.judges_connections();
+    fn plugins(&self, operation: Operation) -> impl Iterator<Item = (usize, &NamedPlugin)> {
+        let judges = move |(_, plugin): &NamedPlugin| operation != Operation::Connect || plugin.judges_connections();
         self.gate.plugins.iter().enumerate().filter(move |(_, plugin)| judges(plugin))
     }
 
@@ -138,7 +138,7 @@ impl Terms {
         let _timer = Phase::Admission.begin();
         let mut watch = self.gate.times.as_ref().map(|times| times.begin(step, review.operation));
         let mut all = Ok(());
-        for (at, plugin) in self.plugins(review.operation) {
+        for (at, (name, plugin)) in self.plugins(review.operation) {
             review.was_idle = false;
             all = match step {
                 Step::Admit => plugin.admit(review).await,
@@ -146,7 +146,7 @@ impl Terms {
             };
             self.keep_notes(review);
             if let Some(watch) = watch.as_mut().filter(|_| !review.was_idle) {
-                watch.step(at, plugin.name(), all.is_err());
+                watch.step(at, name, all.is_err());
             }
             if all.is_err() {
                 break;

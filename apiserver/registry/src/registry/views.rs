@@ -5,12 +5,13 @@
 //! watch events each have a part of their own: they are large, and wanted soon after a write or not at all.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, OnceLock, Weak};
 
 use bytes::Bytes;
 use fairlead_api::gvk::GroupVersion;
 use fairlead_api::object;
 use fairlead_kinds::Cell;
+use fairlead_sync::Mutex;
 
 use super::versioned::Versions;
 use crate::storage::Object;
@@ -97,7 +98,7 @@ pub(super) fn versions(object: &Object) -> &Versions {
 
 impl Views {
     fn slots(&self) -> MutexGuard<'_, Vec<(Form, GroupVersion, Slot)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn slot(&self, form: Form, version: &GroupVersion) -> Slot {
@@ -196,13 +197,13 @@ impl Budget {
 
     /// Bytes that all views take, about.
     pub(crate) fn bytes(&self) -> usize {
-        self.parts.iter().map(|part| part.made().bytes).sum()
+        self.parts.iter().map(|part| part.made.lock().bytes).sum()
     }
 
     fn count(&self, object: &Arc<Object>, index: usize, bytes: usize) {
         let part = &self.parts[index];
         let mut forgotten = Vec::new();
-        let mut made = part.made();
+        let mut made = part.made.lock();
         made.push(object, bytes);
         while made.bytes > part.bytes_max {
             let Some((object, bytes)) = made.order.pop_front() else { break };
@@ -217,12 +218,6 @@ impl Budget {
                 *slots = Vec::new();
             }
         }
-    }
-}
-
-impl Part {
-    fn made(&self) -> MutexGuard<'_, Made> {
-        self.made.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -268,7 +263,7 @@ mod tests {
     fn dropped_objects_leave_no_entries_and_still_age_older_views() {
         let (budget, first) = (Budget::new(0, 2_000 * (VIEW_BYTES + 10)), object());
         assert!(seen(&budget, &first, Form::Json) && (1..2_000).all(|_| seen(&budget, &object(), Form::Json)));
-        assert!(budget.parts[Form::Json.part()].made().order.len() <= 1 + SWEEP_ENTRIES_MIN);
+        assert!(budget.parts[Form::Json.part()].made.lock().order.len() <= 1 + SWEEP_ENTRIES_MIN);
         assert!(!seen(&budget, &first, Form::Json));
         assert!(seen(&budget, &object(), Form::Json) && seen(&budget, &first, Form::Json));
     }

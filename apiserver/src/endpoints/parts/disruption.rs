@@ -84,7 +84,7 @@ pub(super) fn spend(budget: &mut Object, pod: &str, now: Instant) -> Result<(), 
 
 /// Source: component-helpers `apps/poddisruptionbudget/helpers.go`.
 fn exhaust(status: &mut Map, time: &str, generation: i64) {
-    let mut conditions = status.get("conditions").and_then(Value::as_list).unwrap_or_default().to_vec();
+    let mut conditions = status.list("conditions").to_vec();
     let text = |condition: &Value, field: &str| condition.at(&[field]).and_then(Value::as_str).map(str::to_owned);
     let before = conditions.iter().position(|each| text(each, "type").as_deref() == Some("DisruptionAllowed"));
     let since = before.map(|at| &conditions[at]).filter(|old| text(old, "status").as_deref() == Some("False"));

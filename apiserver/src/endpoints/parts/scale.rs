@@ -18,6 +18,7 @@ use fairlead_api::structured_merge::Types;
 use fairlead_api::table::age;
 use fairlead_api::text::quote;
 use fairlead_api::time::Instant;
+use fairlead_crd::Scaling;
 use fairlead_kinds::Part;
 use http::Response;
 
@@ -25,7 +26,6 @@ use super::super::negotiate::{Meta, Offer, Shown, Wish, body_form, negotiate};
 use super::super::parameters::WriteOptions;
 use super::super::{Ask, decode, patch, respond, table};
 use crate::admission::Operation;
-use crate::registry::model::Scaling;
 use crate::registry::store::Store;
 use crate::registry::terms::{Gate, Place, Terms};
 use crate::registry::update::Conditions;

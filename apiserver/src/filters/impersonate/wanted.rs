@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use fairlead_api::status::Status;
-use fairlead_api::text::quote;
+use fairlead_api::text::{percent_decode, quote};
 use fairlead_api::user::User;
 use http::{HeaderMap, HeaderName};
 
@@ -48,22 +48,7 @@ pub(super) fn clean(headers: &mut HeaderMap) {
 
 /// Percent-decoded; as it is, where that cannot be.
 fn unescaped(key: &str) -> String {
-    let mut bytes = Vec::with_capacity(key.len());
-    let mut rest = key.as_bytes();
-    while let Some((first, behind)) = rest.split_first() {
-        let (byte, behind) = match (first, behind) {
-            (b'%', [high, low, behind @ ..]) => {
-                let digit = |byte: &u8| char::from(*byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
-                let (Some(high), Some(low)) = (digit(high), digit(low)) else { return key.to_owned() };
-                (high << 4 | low, behind)
-            }
-            (b'%', _) => return key.to_owned(),
-            (byte, behind) => (*byte, behind),
-        };
-        bytes.push(byte);
-        rest = behind;
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
+    percent_decode(key).map_or_else(|| key.to_owned(), |bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// The answer holds Go's print of its own struct.

@@ -8,11 +8,11 @@
 //! Any change that arrives is progress, so a cache that works off a backlog keeps its watchers.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use fairlead_client::planted::{self, Bug};
 use fairlead_stall::Stall;
+use fairlead_sync::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
@@ -47,7 +47,7 @@ impl Currency {
     }
 
     pub(super) fn staleness(&self) -> Duration {
-        self.current_at.lock().unwrap_or_else(PoisonError::into_inner).elapsed()
+        self.current_at.lock().elapsed()
     }
 
     pub(super) fn is_stalled(&self) -> bool {
@@ -127,7 +127,7 @@ async fn check(shared: &Shared) {
                     },
                 };
                 if is_current && !stream.opening.is_running() {
-                    *currency.current_at.lock().unwrap_or_else(PoisonError::into_inner) = probed.sent;
+                    *currency.current_at.lock() = probed.sent;
                     if !can_tell {
                         currency.confirmed.send_replace(probed.revision);
                     }
@@ -146,7 +146,7 @@ async fn check(shared: &Shared) {
 async fn holds_state_at(shared: &Shared, revision: Revision) -> Result<bool, Error> {
     let summary =
         shared.currency().stream.summary(shared.backend(), &shared.collection().everything(), revision).await?;
-    let cache = shared.cache();
+    let cache = shared.cache.read();
     Ok(cache.revision() >= revision || summary.is_known_at(cache.revision(), cache.len()))
 }
 
@@ -165,9 +165,9 @@ async fn give_way(shared: &Shared) {
         currency.check.begin();
         {
             // No watcher is joining while this is held.
-            let _cache = shared.cache_mut();
+            let _cache = shared.cache.write();
             currency.is_stalled.store(true, Ordering::Release);
-            shared.outlets().end_all(&Error::Ended);
+            shared.outlets.lock().end_all(&Error::Ended);
         }
         tracing::warn!(%collection, "watch cache cannot follow the store; ending its watches and rejecting new ones");
         currency.check.progress().await;

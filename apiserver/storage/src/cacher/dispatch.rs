@@ -10,8 +10,9 @@
 //! Source: apiserver `storage/cacher/cacher.go` (`dispatchEvent`).
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
+use fairlead_sync::Mutex;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::{Instant, timeout_at};
@@ -181,7 +182,7 @@ fn offer(scope: &str, outlet: &Outlet, change: &Arc<Change>, blocked: &mut Vec<B
 
 /// Hands these changes to all whom they concern.
 pub(crate) async fn dispatch(outlets: &Mutex<Outlets>, changes: &[Arc<Change>], budget: &mut Budget) {
-    let blocked = outlets.lock().expect("nothing panics under this lock").offer(changes);
+    let blocked = outlets.lock().offer(changes);
     if blocked.is_empty() {
         return;
     }
@@ -191,7 +192,7 @@ pub(crate) async fn dispatch(outlets: &Mutex<Outlets>, changes: &[Arc<Change>], 
         let (scope, id, end) = (waiting.scope.clone(), waiting.outlet.id, Arc::clone(&waiting.outlet.end));
         if !deliver(waiting, deadline).await {
             end.get_or_init(|| Error::TooSlow);
-            outlets.lock().expect("nothing panics under this lock").close(&scope, id);
+            outlets.lock().close(&scope, id);
         }
     }
     budget.spend(begun.elapsed());
@@ -235,7 +236,7 @@ mod tests {
         fn new(outlets: &Mutex<Outlets>, scope: &Scope, buffer: usize) -> Self {
             let (sender, changes) = mpsc::channel(buffer);
             let end = End::default();
-            outlets.lock().unwrap().add(scope, None, sender, Arc::clone(&end));
+            outlets.lock().add(scope, None, sender, Arc::clone(&end));
             Watcher { changes, end }
         }
 
@@ -256,7 +257,7 @@ mod tests {
         assert_eq!((all.got(), namespace.got(), object.got()), (vec![1, 2, 3, 4], vec![1, 2], vec![1]));
         drop(object);
         dispatch(&outlets, &[change("a/x", 5)], &mut budget).await;
-        assert_eq!(outlets.lock().unwrap().len(), 2);
+        assert_eq!(outlets.lock().len(), 2);
     }
 
     #[tokio::test(start_paused = true)]
@@ -275,7 +276,7 @@ mod tests {
             assert!(matches!(watcher.end.get(), Some(Error::TooSlow)));
             assert!(watcher.changes.recv().await.is_none(), "it is closed");
         }
-        assert_eq!(outlets.lock().unwrap().len(), 1);
+        assert_eq!(outlets.lock().len(), 1);
         // The budget is spent, but for what has come back meanwhile.
         let _slow = Watcher::new(&outlets, &collection().everything(), 1);
         let begun = Instant::now();
@@ -307,7 +308,7 @@ mod tests {
         let outlets = Mutex::new(Outlets::new(Arc::clone(collection().prefix())));
         let (sender, changes) = mpsc::channel(9);
         let mut watcher = Watcher { changes, end: End::default() };
-        let (scope, id) = outlets.lock().unwrap().add(&collection().everything(), Some("a"), sender, End::default());
+        let (scope, id) = outlets.lock().add(&collection().everything(), Some("a"), sender, End::default());
         let key = || Key::new("/registry/things/n/x".to_owned());
         let on = |node: &str| {
             let fields = [("spec.nodeName".into(), node.into())].into();
@@ -322,7 +323,7 @@ mod tests {
         let changes: Vec<_> = (1..).zip(states.windows(2)).map(change).collect();
         dispatch(&outlets, &changes, &mut Budget::full(Instant::now())).await;
         assert_eq!(watcher.got(), [2, 3, 4, 6, 7]);
-        outlets.lock().unwrap().remove(&scope, id);
-        assert_eq!(outlets.lock().unwrap().len(), 0);
+        outlets.lock().remove(&scope, id);
+        assert_eq!(outlets.lock().len(), 0);
     }
 }

@@ -57,8 +57,8 @@ impl Feed {
         self.shared.ready().stop();
         self.shared.replays().wake();
         // No watcher is joining while this is held.
-        let _cache = self.shared.cache_mut();
-        self.shared.outlets().end_all(&Error::Ended);
+        let _cache = self.shared.cache.write();
+        self.shared.outlets.lock().end_all(&Error::Ended);
     }
 
     async fn keep(&self) {
@@ -108,18 +108,18 @@ impl Feed {
 
     /// Ends the watches before another load, so that they do not wait for it. Their clients resume on a replay, or list again.
     fn suspend(&self) {
-        let cache = self.shared.cache_mut();
+        let cache = self.shared.cache.write();
         self.shared.set_reloading(true);
         self.shared.currency().stream.opening.end();
         let end = if self.shared.is_stale() { self.shared.restores().expired(cache.revision()) } else { Error::Ended };
-        self.shared.outlets().end_all(&end);
+        self.shared.outlets.lock().end_all(&end);
     }
 
     /// Takes what was loaded as the new state; returns from where to watch.
     fn begin(&self, loaded: Loaded, restore: Restore) -> Revision {
         let Loaded { objects, revision } = loaded;
         {
-            let mut cache = self.shared.cache_mut();
+            let mut cache = self.shared.cache.write();
             let (cached, is_reported) = (cache.revision(), *self.shared.listed_after().borrow() != restore);
             if revision < cached && !is_reported {
                 tracing::error!(%revision, %cached, "the store's history was rolled back; closing all watches with 410");
@@ -134,7 +134,7 @@ impl Feed {
             self.shared.set_reloading(false);
             // Those who watched have a gap now, which only their next watch can tell. After a restore they must not resume at all.
             let end = if is_restored { self.shared.restores().expired(cached) } else { Error::Ended };
-            self.shared.outlets().end_all(&end);
+            self.shared.outlets.lock().end_all(&end);
         }
         self.shared.freshness().reached(revision);
         self.shared.dispatched(revision);
@@ -153,7 +153,7 @@ impl Feed {
         loop {
             let update = tokio::select! {
                 biased;
-                () = changed(&mut keys) => match self.shared.cache().has_undecodable() {
+                () = changed(&mut keys) => match self.shared.cache.read().has_undecodable() {
                     true => return,
                     // The step starts again, since it may be looking up keys in the earlier configuration.
                     false => continue,
@@ -161,7 +161,7 @@ impl Feed {
                 update = self.step(&mut watch, &mut progress) => update,
                 () = self.shared.currency().stream.reopen.notified() => {
                     tracing::warn!(collection = %self.shared.collection().prefix(), "the store's watch is silent although the store responds; opening another");
-                    let from = self.shared.cache().revision().next();
+                    let from = self.shared.cache.read().revision().next();
                     watch = self.open(from);
                     continue;
                 }
@@ -176,7 +176,7 @@ impl Feed {
                 }
                 Err(_) if self.shared.is_stale() => return,
                 Err(Error::Expired { compacted, .. }) => {
-                    let recovery = self.shared.cache().recover(compacted);
+                    let recovery = self.shared.cache.read().recover(compacted);
                     let Recovery::Watch(from) = recovery else {
                         tracing::info!(collection = %self.shared.collection().prefix(), "watch cache missed events; relisting");
                         return;
@@ -228,19 +228,19 @@ impl Feed {
                 self.shared.counts().received.add(raws.len());
                 let codec = self.shared.codec();
                 let incoming = raws.iter().map(|raw| incoming(&self.shared, &*codec, raw)).collect();
-                self.shared.cache_mut().apply(incoming)
+                self.shared.cache.write().apply(incoming)
             }
             Update::Progress(revision) => {
                 self.shared.currency().stream.got_progress();
                 if self.shared.is_progress_trusted() {
-                    self.shared.cache_mut().progress(revision);
+                    self.shared.cache.write().progress(revision);
                 }
                 Vec::new()
             }
         };
         self.shared.snapshots().changed(&changes);
         super::latency::stamp(&changes, received);
-        let revision = self.shared.cache().revision();
+        let revision = self.shared.cache.read().revision();
         if revision > self.shared.freshness().cached() {
             self.shared.currency().advanced();
         }
@@ -248,7 +248,7 @@ impl Feed {
         dispatch(self.shared.outlets_lock(), &changes, budget).await;
         self.shared.counts().dispatched.add(changes.len());
         self.shared.dispatched(revision);
-        self.shared.cache_mut().expire_history(Instant::now());
+        self.shared.cache.write().expire_history(Instant::now());
     }
 }
 

@@ -157,18 +157,18 @@ impl Cacher {
                 self.shared.dispatched_from(revision).await;
             }
         };
-        if self.shared.is_progress_trusted() && self.shared.outlets().len() > 0 {
+        if self.shared.is_progress_trusted() && self.shared.outlets.lock().len() > 0 {
             tokio::time::timeout(within, catching_up).await.ok();
         }
-        self.shared.outlets().request_bookmarks();
+        self.shared.outlets.lock().request_bookmarks();
     }
 
     /// What it holds.
     #[must_use]
     pub fn stats(&self) -> Stats {
-        let cache = self.shared.cache();
+        let cache = self.shared.cache.read();
         let (watchers, closed) = {
-            let outlets = self.shared.outlets();
+            let outlets = self.shared.outlets.lock();
             (outlets.len(), outlets.closed())
         };
         Stats {
@@ -188,7 +188,7 @@ impl Cacher {
     /// A digest of its state, to be compared with [`Digest::of_list`] of an exact list at the same revision.
     #[must_use]
     pub fn digest(&self) -> Digest {
-        let cache = self.shared.cache();
+        let cache = self.shared.cache.read();
         Digest::of(cache.revision(), cache.keys())
     }
 }
@@ -231,7 +231,7 @@ impl Storage for Cacher {
 
     async fn compact(&self, revision: Revision) -> Result<(), Error> {
         self.shared.direct().compact(revision).await?;
-        self.shared.cache_mut().give_up_before(revision);
+        self.shared.cache.write().give_up_before(revision);
         Ok(())
     }
 
@@ -260,7 +260,7 @@ impl Storage for Cacher {
             return self.shared.direct().written(key, value, revision);
         }
         let (come, has_come) = {
-            let cache = self.shared.cache();
+            let cache = self.shared.cache.read();
             (cache.get(key).and_then(|object| object.as_ref().ok()).cloned(), cache.revision() >= revision)
         };
         if let Some(object) = come.filter(|object| object.revision == revision) {

@@ -80,7 +80,7 @@ impl Cacher {
         let Some(changed) = changed else { return Ok(Read { object: None, revision, is_live: true }) };
         let is_stale = self.shared.is_stale();
         let (object, cached) = {
-            let cache = self.shared.cache();
+            let cache = self.shared.cache.read();
             (cache.get(key).cloned(), cache.revision())
         };
         match object {
@@ -95,7 +95,7 @@ impl Cacher {
     fn later_page(&self, options: &ListOptions) -> Result<Option<List>, Error> {
         let Some(token) = options.continue_token.as_ref().filter(|_| self.is_ready()) else { return Ok(None) };
         let token = ContinueToken::decode(token, &options.scope)?;
-        let range = self.shared.cache().later_page(options, &token);
+        let range = self.shared.cache.read().later_page(options, &token);
         range.map(|range| range.into_list(options, self.shared.counts())).transpose()
     }
 
@@ -110,7 +110,7 @@ impl Cacher {
             _ if at == At::MostRecent => return self.get_live(key).await,
             _ => return direct.get(key, at).await,
         }
-        let cache = self.shared.cache();
+        let cache = self.shared.cache.read();
         let object = cache.get(key).cloned().transpose().map_err(Error::Undecodable)?;
         Ok(Read { object, revision: cache.revision(), is_live: false })
     }
@@ -147,7 +147,7 @@ impl Cacher {
             return self.list_from_store(options).await;
         }
         self.shared.counts().consistent.add(usize::from(source == Source::CacheUpToDate));
-        let range = self.shared.cache().page(options);
+        let range = self.shared.cache.read().page(options);
         range.into_list(options, self.shared.counts())
     }
 
@@ -156,7 +156,7 @@ impl Cacher {
         let restore = self.shared.restores().latest();
         let mut list = self.shared.direct().list(options).await?;
         for objects in list.objects.chunks_mut(LOOKUPS_PER_LOCK) {
-            let cache = self.shared.cache();
+            let cache = self.shared.cache.read();
             if !self.is_ready() || self.shared.restores().latest() != restore {
                 break;
             }

@@ -3,10 +3,11 @@
 //! Two locks, always taken in this order: the cache, then the outlets. A watcher joins under both, so that what it finds in the
 //! cache and what is dispatched to it have no gap between them; what they have in common it skips by revision.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
+use fairlead_sync::{Mutex, RwLock};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::Instant;
 
@@ -34,8 +35,8 @@ pub(crate) struct Shared {
     direct: Direct,
     collection: Collection,
     config: Config,
-    cache: RwLock<WatchCache>,
-    outlets: Mutex<Outlets>,
+    pub(super) cache: RwLock<WatchCache>,
+    pub(super) outlets: Mutex<Outlets>,
     ready: Ready,
     freshness: Arc<Freshness>,
     currency: Currency,
@@ -162,19 +163,7 @@ impl Shared {
 
     /// Whether the cache has all changes after this revision.
     pub(super) fn covers(&self, after: Revision) -> bool {
-        self.is_following() && self.cache().history().after(after).is_some()
-    }
-
-    pub(crate) fn cache(&self) -> RwLockReadGuard<'_, WatchCache> {
-        self.cache.read().expect("nothing panics under this lock")
-    }
-
-    pub(crate) fn cache_mut(&self) -> RwLockWriteGuard<'_, WatchCache> {
-        self.cache.write().expect("nothing panics under this lock")
-    }
-
-    pub(crate) fn outlets(&self) -> MutexGuard<'_, Outlets> {
-        self.outlets.lock().expect("nothing panics under this lock")
+        self.is_following() && self.cache.read().history().after(after).is_some()
     }
 
     pub(crate) fn outlets_lock(&self) -> &Mutex<Outlets> {
@@ -243,7 +232,7 @@ impl Shared {
         options: &WatchOptions,
         restore: Restore,
     ) -> Result<Option<CacheWatch>, Error> {
-        let cache = self.cache();
+        let cache = self.cache.read();
         if self.restores().latest() != restore {
             return Err(self.restores().expired(after));
         }
@@ -268,7 +257,7 @@ impl Shared {
 
     /// A watcher that begins with the state.
     pub(crate) fn join_with_state(self: &Arc<Self>, options: &WatchOptions) -> Result<CacheWatch, Error> {
-        let cache = self.cache();
+        let cache = self.cache.read();
         if self.ready.is_stopped() || self.currency.is_stalled() {
             return Err(Error::Ended);
         }
@@ -283,7 +272,8 @@ impl Shared {
     fn register(self: &Arc<Self>, options: &WatchOptions) -> Registration {
         let (sender, buffer) = mpsc::channel(self.config.watch_buffer_events_max);
         let end = End::default();
-        let (scope, id) = self.outlets().add(&options.scope, options.predicate.node_name(), sender, Arc::clone(&end));
+        let (scope, id) =
+            self.outlets.lock().add(&options.scope, options.predicate.node_name(), sender, Arc::clone(&end));
         Registration { shared: Arc::clone(self), scope, id, buffer, end }
     }
 }

@@ -5,7 +5,9 @@
 //! so all snapshots together keep no more than that alive.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use fairlead_sync::Mutex;
 
 use crate::storage::{Change, Decoded, Error, Revision};
 
@@ -38,15 +40,11 @@ pub(crate) struct Snapshot {
     revision: Revision,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Snapshots {
     /// Registers objects of a cache that is at `revision` and holds `cache_bytes`.
     pub(super) fn take(&self, objects: Vec<Decoded>, revision: Revision, cache_bytes: usize) -> Snapshot {
         let objects = Arc::new(Mutex::new(Some(objects.into_iter())));
-        let mut open = lock(&self.0);
+        let mut open = self.0.lock();
         (open.taken, open.newest) = (open.taken + 1, revision);
         let expiry = (open.replaced + (2 * cache_bytes + SLACK_BYTES) as u64, open.taken);
         open.by_expiry.insert(expiry, Arc::clone(&objects));
@@ -55,18 +53,18 @@ impl Snapshots {
 
     /// Records changes of the cache. A state that is newer than all snapshots is in none.
     pub(super) fn changed(&self, changes: &[Arc<Change>]) {
-        let newest = lock(&self.0).newest;
+        let newest = self.0.lock().newest;
         let replaced = changes.iter().filter_map(|change| change.previous.as_ref()?.as_ref().ok());
         self.replaced(replaced.filter(|object| object.revision <= newest).map(|object| object.bytes()).sum());
     }
 
     /// Records that the cache has replaced or deleted objects of this size.
     pub(super) fn replaced(&self, bytes: usize) {
-        let mut open = lock(&self.0);
+        let mut open = self.0.lock();
         open.replaced += bytes as u64;
         let replaced = open.replaced;
         while let Some(expired) = open.by_expiry.first_entry().filter(|first| first.key().0 < replaced) {
-            *lock(&expired.remove()) = None;
+            *expired.remove().lock() = None;
         }
     }
 }
@@ -78,12 +76,12 @@ impl Snapshot {
     /// [`Error::Expired`] when the rest has been dropped: resuming from the last event would skip it.
     pub(super) fn next(&self) -> Result<Option<Decoded>, Error> {
         let expired = || Error::Expired { requested: self.revision, compacted: None, continue_token: None };
-        lock(&self.objects).as_mut().map(Iterator::next).ok_or_else(expired)
+        self.objects.lock().as_mut().map(Iterator::next).ok_or_else(expired)
     }
 }
 
 impl Drop for Snapshot {
     fn drop(&mut self) {
-        lock(&self.all.0).by_expiry.remove(&self.expiry);
+        self.all.0.lock().by_expiry.remove(&self.expiry);
     }
 }

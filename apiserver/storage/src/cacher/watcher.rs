@@ -72,7 +72,7 @@ pub(crate) struct Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.shared.outlets().remove(&self.scope, self.id);
+        self.shared.outlets.lock().remove(&self.scope, self.id);
     }
 }
 

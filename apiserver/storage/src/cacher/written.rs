@@ -4,7 +4,9 @@
 //! Does not: promise anything. What is not here any more is decoded as any other change is.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use fairlead_sync::Mutex;
 
 use crate::storage::{Key, Object, Revision};
 
@@ -16,13 +18,9 @@ const WAITING_MAX: usize = 1_024;
 pub(super) struct Written(Mutex<HashMap<Key, Arc<Object>>>);
 
 impl Written {
-    fn waiting(&self) -> MutexGuard<'_, HashMap<Key, Arc<Object>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// This one will come back.
     pub(super) fn expect(&self, object: &Arc<Object>) {
-        let mut waiting = self.waiting();
+        let mut waiting = self.0.lock();
         if waiting.len() >= WAITING_MAX {
             waiting.clear();
         }
@@ -30,17 +28,17 @@ impl Written {
     }
 
     pub(super) fn get(&self, key: &Key) -> Option<Arc<Object>> {
-        self.waiting().get(key).cloned()
+        self.0.lock().get(key).cloned()
     }
 
     /// Forgets all objects: after a restore their revisions belong to other changes.
     pub(super) fn clear(&self) {
-        self.waiting().clear();
+        self.0.lock().clear();
     }
 
     /// The object that a key has become at this revision, if it is here. Older ones will not come any more.
     pub(super) fn take(&self, key: &Key, revision: Revision) -> Option<Arc<Object>> {
-        let mut waiting = self.waiting();
+        let mut waiting = self.0.lock();
         let has_come = waiting.get(key).is_some_and(|object| object.revision <= revision);
         let object = if has_come { waiting.remove(key) } else { None };
         object.filter(|object| object.revision == revision)

@@ -5,8 +5,9 @@
 //! Does not: bound the changes of one watcher ([`super::read_ahead`] does).
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use fairlead_sync::Mutex;
 use tokio::sync::Notify;
 
 use super::backend::{RawChange, Update};
@@ -78,7 +79,7 @@ impl Backlogs {
 
     /// A new, empty queue.
     pub(super) fn open(self: &Arc<Self>) -> Backlog {
-        let mut pool = self.pool();
+        let mut pool = self.pool.lock();
         pool.clock += 1;
         let id = pool.clock;
         pool.queues.insert(id, Queue::default());
@@ -88,11 +89,7 @@ impl Backlogs {
     /// Bytes in all queues.
     #[cfg(test)]
     pub(crate) fn bytes(&self) -> usize {
-        self.pool().queues.values().flat_map(|queue| &queue.items).map(Item::bytes).sum()
-    }
-
-    fn pool(&self) -> MutexGuard<'_, Pool> {
-        self.pool.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pool.lock().queues.values().flat_map(|queue| &queue.items).map(Item::bytes).sum()
     }
 
     /// Changes one queue, which is passed with the current clock, and keeps the sum up to date.
@@ -140,7 +137,7 @@ impl Backlog {
     pub(super) fn push(&self, items: impl IntoIterator<Item = Item>) -> Option<usize> {
         let mut items: VecDeque<Item> = items.into_iter().collect();
         let bytes: usize = items.iter().map(Item::bytes).sum();
-        let mut pool = self.backlogs.pool();
+        let mut pool = self.backlogs.pool.lock();
         let queued = self.backlogs.change(&mut pool, self.id, |queue, now| {
             if queue.items.is_empty() {
                 queue.unread_since = now;
@@ -160,7 +157,7 @@ impl Backlog {
 
     /// The next item, if there is one.
     pub(super) fn pop(&self) -> Option<Item> {
-        self.backlogs.change(&mut self.backlogs.pool(), self.id, |queue, now| {
+        self.backlogs.change(&mut self.backlogs.pool.lock(), self.id, |queue, now| {
             let Some(item) = queue.items.pop_front() else { return queue.evicted.clone().map(Item::Failed) };
             (queue.bytes, queue.unread_since) = (queue.bytes - item.bytes(), now);
             if queue.items.is_empty() {
@@ -178,7 +175,7 @@ impl Backlog {
 
 impl Drop for Backlog {
     fn drop(&mut self) {
-        let mut pool = self.backlogs.pool();
+        let mut pool = self.backlogs.pool.lock();
         let queue = pool.queues.remove(&self.id);
         pool.bytes -= queue.as_ref().map_or(0, |queue| queue.counted);
         drop(pool);

@@ -12,8 +12,8 @@ mod slow_test;
 mod timeline;
 mod watch;
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -24,6 +24,7 @@ use fairlead_etcd_client::pb::request_op::Request;
 use fairlead_etcd_client::pb::response_op::Response;
 use fairlead_etcd_client::{self as etcd, Client, mvccpb, pb};
 use fairlead_stall::Stall;
+use fairlead_sync::Mutex;
 use tokio::time::Instant;
 
 use super::backend::{
@@ -112,7 +113,7 @@ impl Etcd {
 
     async fn lease(&self, ttl: Duration) -> Result<i64, Error> {
         let asked = Instant::now();
-        let ttl = match self.pool().take(asked, ttl) {
+        let ttl = match self.leases.lock().take(asked, ttl) {
             Lease::Reuse(id) => return Ok(id),
             Lease::Grant(ttl) => ttl,
         };
@@ -120,12 +121,8 @@ impl Etcd {
         let seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX).max(1);
         let granted = self.client.lease_grant(seconds, 0).await;
         let granted = granted.map_err(|error| alarm(&error).unwrap_or_else(|| Error::unavailable(error)))?;
-        self.pool().granted(granted.id, asked, ttl);
+        self.leases.lock().granted(granted.id, asked, ttl);
         Ok(granted.id)
-    }
-
-    fn pool(&self) -> std::sync::MutexGuard<'_, LeasePool> {
-        self.leases.lock().expect("nothing panics under this lock")
     }
 
     /// One transaction: writes if `key` was last changed at `expected`, and `others` are unchanged. `None` if one of those has.
@@ -158,7 +155,7 @@ impl Etcd {
         let sent = self.timeline.sent();
         let response = self.client.txn(txn).await.map_err(|error| {
             if error.message() == LEASE_NOT_FOUND {
-                *self.pool() = LeasePool::default();
+                *self.leases.lock() = LeasePool::default();
             }
             write_error(error)
         })?;

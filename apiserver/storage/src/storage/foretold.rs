@@ -6,9 +6,10 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
+use fairlead_sync::Mutex;
 
 use super::{Key, Object};
 
@@ -21,7 +22,7 @@ pub struct Foretold(Mutex<HashMap<Key, (Bytes, Known)>>);
 
 impl Foretold {
     fn all(&self) -> MutexGuard<'_, HashMap<Key, (Bytes, Known)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// These bytes are about to be written.

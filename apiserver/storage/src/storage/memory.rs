@@ -3,11 +3,12 @@
 //! Keeps all history until it is compacted. Does not: expire what has a time to live, lose connections, persist.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
 use async_trait::async_trait;
 use fairlead_stall::Stall;
+use fairlead_sync::Mutex;
 use tokio::sync::watch;
 
 use super::backend::{Backend, BackendWatch, Range, Ranged, RawChange, Swapped, Unchanged, Update, Write};
@@ -76,10 +77,6 @@ impl Memory {
     pub fn watches(&self) -> usize {
         self.shared.watches.load(Ordering::Relaxed)
     }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.shared.state.lock().expect("nothing panics under this lock")
-    }
 }
 
 impl State {
@@ -132,7 +129,7 @@ impl State {
 impl Backend for Memory {
     async fn range(&self, range: Range<'_>) -> Result<Ranged, Error> {
         self.shared.ranges.fetch_add(1, Ordering::Relaxed);
-        let state = self.state();
+        let state = self.shared.state.lock();
         let at = range.revision.unwrap_or(state.revision);
         if at > state.revision {
             return Err(Error::TooLargeRevision { requested: at, current: state.revision });
@@ -153,7 +150,7 @@ impl Backend for Memory {
     }
 
     async fn swap(&self, key: &Key, expected: Option<Revision>, write: Write) -> Result<Swapped<Record>, Error> {
-        let swapped = self.state().swap(key, expected, write);
+        let swapped = self.shared.state.lock().swap(key, expected, write);
         self.shared.changed.send_replace(());
         Ok(swapped)
     }
@@ -166,7 +163,7 @@ impl Backend for Memory {
         write: Write,
     ) -> Result<Option<Swapped<Record>>, Error> {
         let swapped = {
-            let mut state = self.state();
+            let mut state = self.shared.state.lock();
             let is_unchanged =
                 |other: &Unchanged| state.live.get(&other.key).is_some_and(|record| record.revision == other.revision);
             others.iter().all(is_unchanged).then(|| state.swap(key, expected, write))
@@ -182,11 +179,15 @@ impl Backend for Memory {
     }
 
     async fn revision(&self) -> Result<Revision, Error> {
-        if self.shared.outage.is_running() { Err(Error::unavailable("no leader")) } else { Ok(self.state().revision) }
+        if self.shared.outage.is_running() {
+            Err(Error::unavailable("no leader"))
+        } else {
+            Ok(self.shared.state.lock().revision)
+        }
     }
 
     async fn compact(&self, revision: Revision) -> Result<(), Error> {
-        let mut state = self.state();
+        let mut state = self.shared.state.lock();
         if revision <= state.compacted {
             return Err(Error::Expired { requested: revision, compacted: Some(state.compacted), continue_token: None });
         }
@@ -223,7 +224,7 @@ struct MemoryWatch {
 impl MemoryWatch {
     fn take(&mut self) -> Result<Option<Update>, Error> {
         self.changed.mark_unchanged();
-        let state = self.store.state();
+        let state = self.store.shared.state.lock();
         if self.next < state.compacted {
             let (requested, compacted) = (self.next, Some(state.compacted));
             return Err(Error::Expired { requested, compacted, continue_token: None });

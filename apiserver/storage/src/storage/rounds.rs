@@ -10,8 +10,8 @@
 
 use std::fmt;
 use std::future::Future;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use fairlead_sync::Mutex;
 use futures::future::join_all;
 use tokio::sync::oneshot;
 
@@ -42,7 +42,7 @@ impl<Q, A> Default for Rounds<Q, A> {
 
 impl<Q, A> fmt::Debug for Rounds<Q, A> {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        to.debug_struct("Rounds").field("waiting", &self.waiting().len()).finish()
+        to.debug_struct("Rounds").field("waiting", &self.waiting.lock().len()).finish()
     }
 }
 
@@ -68,13 +68,9 @@ impl<Q: Clone, A> Rounds<Q, A> {
 }
 
 impl<Q, A> Rounds<Q, A> {
-    fn waiting(&self) -> MutexGuard<'_, Vec<(Q, Teller<A>)>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds a question; the first of a round leads it.
     fn join(&self, question: Q, tell: Teller<A>) -> Option<Leader<'_, Q, A>> {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         waiting.push((question, tell));
         // Not made in vain: it would send the others away.
         (waiting.len() == 1).then(|| Leader { rounds: self, has_begun: false })
@@ -88,7 +84,7 @@ impl<Q, A> Leader<'_, Q, A> {
     {
         // Whoever is ready now asks before this task runs again.
         tokio::task::yield_now().await;
-        let mut rest = std::mem::take(&mut *self.rounds.waiting());
+        let mut rest = std::mem::take(&mut *self.rounds.waiting.lock());
         self.has_begun = true;
         let mut rounds = Vec::with_capacity(1);
         while !rest.is_empty() {
@@ -102,7 +98,7 @@ impl<Q, A> Leader<'_, Q, A> {
 impl<Q, A> Drop for Leader<'_, Q, A> {
     fn drop(&mut self) {
         if !self.has_begun {
-            self.rounds.waiting().clear();
+            self.rounds.waiting.lock().clear();
         }
     }
 }

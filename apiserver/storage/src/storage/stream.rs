@@ -6,12 +6,13 @@
 //! A stream that cannot be asked for its progress is compared with a [`Summary`] of its keys, which tells a quiet resource from
 //! a silent stream. That misses only an object that has come and gone.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use fairlead_etcd_client::WatchMonitor;
 use fairlead_stall::Stall;
+use fairlead_sync::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -80,7 +81,7 @@ impl Stream {
         scope: &Scope,
         revision: Revision,
     ) -> Result<Summary, Error> {
-        let summed_up = || self.summed_up.lock().unwrap_or_else(PoisonError::into_inner);
+        let summed_up = || self.summed_up.lock();
         let known = summed_up().0;
         if let Some((_, summary)) = known.filter(|(at, _)| *at == revision) {
             return Ok(summary);
@@ -93,7 +94,7 @@ impl Stream {
 
     /// To be called after each check: the time until the next.
     pub(crate) fn take_pause(&self) -> Duration {
-        let (_, took) = std::mem::take(&mut *self.summed_up.lock().unwrap_or_else(PoisonError::into_inner));
+        let (_, took) = std::mem::take(&mut *self.summed_up.lock());
         CHECK_INTERVAL + SUMMARY_PAUSES * took
     }
 

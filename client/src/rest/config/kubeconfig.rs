@@ -277,7 +277,7 @@ fn plugin(exec: &Map, folder: &Path) -> Result<Plugin, ConfigError> {
     }
     // A name without a slash is looked for in the PATH.
     let is_path = command.components().count() > 1;
-    let environment = exec.get("env").and_then(Value::as_list).unwrap_or_default().iter().filter_map(Value::as_map);
+    let environment = exec.maps("env");
     Ok(Plugin {
         api_version: text("apiVersion"),
         command: if is_path { folder.join(command) } else { command },
@@ -300,12 +300,8 @@ fn interactive_mode(exec: &Map) -> Result<Interactive, ConfigError> {
 
 /// What a plugin is told of a cluster, apart from its CA.
 fn cluster_info(cluster: &Entry) -> serde_json::Value {
-    let convert = |value: &Value| {
-        let mut text = Vec::new();
-        json::encode_value(&mut text, value);
-        serde_json::from_slice::<serde_json::Value>(&text).unwrap_or_default()
-    };
-    let mut extensions = cluster.fields.list("extensions").iter().filter_map(Value::as_map);
+    let convert = |value: &Value| serde_json::from_slice::<serde_json::Value>(&json::to_vec(value)).unwrap_or_default();
+    let mut extensions = cluster.fields.maps("extensions");
     let extension = extensions.find(|each| each.text("name") == Some("client.authentication.k8s.io/exec"));
     let mut info = serde_json::json!({"config": extension.and_then(|each| each.get("extension")).map(convert)});
     for field in ["server", "tls-server-name", "insecure-skip-tls-verify", "proxy-url", "disable-compression"] {

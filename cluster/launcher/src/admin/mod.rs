@@ -9,7 +9,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use fairlead_client::rest::DeleteOptions;
+use fairlead_client::rest::{DeleteOptions, found};
 use fairlead_client::typed::Api;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::Node;
@@ -352,10 +352,7 @@ async fn remove_server(data: &DataDir, name: &str) -> Result<()> {
         if node.is_none() {
             return Ok(());
         }
-        match nodes.delete(name, &DeleteOptions::default()).await {
-            Err(error) if error.is_not_found() => Ok(()),
-            deleted => deleted.during("delete the Node"),
-        }
+        found(nodes.delete(name, &DeleteOptions::default()).await).map(drop).during("delete the Node")
     })
     .await?;
     if has_settings {

@@ -306,16 +306,9 @@ fn check_line(role: Role, line: &[OsString], check: CheckFlags) -> Result<Vec<St
 /// Any other command line, or a wrong one, gets none. Keys without effect are named on standard error.
 ///
 /// # Errors
-/// If a file cannot be read, or with all unknown keys, invalid values and wrong flags of the node agent.
-pub fn with_config_file(arguments: Vec<OsString>) -> Result<Vec<OsString>> {
-    with_checked_config_file(arguments, |_, _| None)
-}
-
-/// Like [`with_config_file`], and checks the flags of the other components too.
-///
-/// # Errors
-/// As [`with_config_file`], and with those of `check`.
-pub fn with_checked_config_file(mut arguments: Vec<OsString>, check: CheckFlags) -> Result<Vec<OsString>> {
+/// If a file cannot be read, or with all unknown keys, invalid values and wrong flags. `check` judges those of the components
+/// other than the node agent.
+pub fn with_config_file(mut arguments: Vec<OsString>, check: CheckFlags) -> Result<Vec<OsString>> {
     // `federation hub` is `server` with one more flag, and reads the same file.
     if arguments.get(1..3).is_some_and(|words| words == ["federation", "hub"]) {
         arguments.splice(1..3, ["server".into(), "--federation-hub".into()]);
@@ -378,7 +371,7 @@ mod tests {
         std::fs::write(directory.path().join("config.yaml.d/a.yaml"), drop_in).unwrap();
         std::fs::write(&file, main).unwrap();
         let line: Vec<_> = format!("fairlead {line} -c {}", file.display()).split(' ').map(OsString::from).collect();
-        let all = with_config_file(line.clone())?;
+        let all = with_config_file(line.clone(), |_, _| None)?;
         Ok(all[2..2 + all.len() - line.len()].join(" ".as_ref()).into_string().unwrap())
     }
 
@@ -405,7 +398,10 @@ mod tests {
         std::fs::write(&file, "etcd-s3: true\netcd-s3-bucket: b").unwrap();
         let start = format!("-c {}", file.path().display());
         let parsed = |flags: &str| {
-            let all = with_config_file(format!("fairlead server {start} {flags}").split(' ').map(Into::into).collect());
+            let all = with_config_file(
+                format!("fairlead server {start} {flags}").split(' ').map(Into::into).collect(),
+                |_, _| None,
+            );
             all.map(|all| all[2..].join(" ".as_ref()).into_string().unwrap())
         };
         for (flags, expected) in [

@@ -15,6 +15,6 @@ pub(crate) mod shared;
 mod snapshot;
 
 pub use check::CheckFlags;
-pub use file::{with_checked_config_file, with_config_file};
+pub use file::with_config_file;
 pub use resolved::node_root_dirs;
 pub use snapshot::exec_with_s3_settings;

@@ -107,8 +107,7 @@ fn without_string_data(mut secret: Secret, decoded: &Secret) -> Object {
 }
 
 fn collect(value: Value, objects: &mut Vec<Object>) -> Result<(), String> {
-    let mut bytes = Vec::new();
-    json::encode_value(&mut bytes, &value);
+    let bytes = json::to_vec(&value);
     let mut fields = match value {
         Value::Null => return Ok(()),
         Value::Map(fields)

@@ -148,11 +148,6 @@ impl Installation {
         Ok(all)
     }
 
-    /// The node agent's root directory, if it has one.
-    pub fn root_dir(&self) -> Option<&Path> {
-        self.root_dirs().next()
-    }
-
     /// The root directories of all node agents that have run, the newest first.
     pub fn root_dirs(&self) -> impl Iterator<Item = &Path> {
         self.nodes.iter().map(|node| node.root.as_path())

@@ -1,7 +1,6 @@
 //! The DaemonSet controller: one pod on every eligible node.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use fairlead_client::cache::Key;
 use fairlead_client::clock::Clock;
@@ -9,6 +8,7 @@ use fairlead_client::controller::{Context, Error, Next, Reconciler, Writer, clai
 use fairlead_client::events::{Recorder, Severity};
 use fairlead_client::rest;
 use fairlead_client::typed::{Delta, Lister};
+use fairlead_sync::Mutex;
 use fairlead_typed::Kind;
 use fairlead_typed::apps_v1::{ControllerRevision, DaemonSet};
 use fairlead_typed::core_v1::{Node, Pod, PodTemplateSpec};
@@ -100,7 +100,7 @@ impl Reconciler for DaemonSets {
     async fn reconcile(&self, key: &Key, writer: &Writer) -> Result<Next, Error> {
         // Any write to the pods of a terminating set would race with the garbage collector.
         let Some(set) = self.sets.get(key).filter(|set| !set.is_terminating()) else {
-            self.backoffs().remove(key);
+            self.backoffs.lock().remove(key);
             return Ok(Next::Done);
         };
         let set = &*set;
@@ -108,10 +108,10 @@ impl Reconciler for DaemonSets {
         let Some(history) = History::sync(writer, set, &self.revisions).await? else { return Ok(Next::Done) };
         let nodes = self.nodes.list();
         let mut timer = Timer::new(self.clock.now());
-        let mut backoff = self.backoffs().remove(key).unwrap_or_default();
+        let mut backoff = self.backoffs.lock().remove(key).unwrap_or_default();
         backoff.expire(set, timer.now);
         let plan = plan::plan(set, &nodes, &pods, &history, &mut backoff, &mut timer);
-        self.backoffs().insert(key.clone(), backoff);
+        self.backoffs.lock().insert(key.clone(), backoff);
 
         let acted = act(PodWriter { writer, recorder: &self.recorder, owner: set }, set, &history, &plan).await;
         if plan.status != *set.status() {
@@ -126,12 +126,6 @@ impl Reconciler for DaemonSets {
         }
         acted?;
         Ok(timer.next(self.clock.now()))
-    }
-}
-
-impl DaemonSets {
-    fn backoffs(&self) -> MutexGuard<'_, HashMap<Key, Backoff>> {
-        self.backoffs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -3,43 +3,19 @@
 //! A local time that a change of the zone's offset skips does not occur, and one that it repeats occurs twice, as upstream.
 //! Times are seconds since the Unix epoch.
 
-use fairlead_api::time::Duration;
+use fairlead_api::cron::{self, Field, Rule};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 const DAY: i64 = 86_400;
 /// How far ahead a matching day is searched. February 29 can be eight years away.
 const HORIZON: i64 = 9 * 366 * DAY;
-const MONTHS: &[&str] = &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
-const WEEKDAYS: &[&str] = &["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
 /// The schedule of a CronJob.
 #[derive(Clone, Debug)]
 pub struct Schedule {
     rule: Rule,
     zone: TimeZone,
-}
-
-#[derive(Clone, Debug)]
-enum Rule {
-    /// An interval in seconds, counted from the previous run.
-    Every(i64),
-    Calendar(Calendar),
-}
-
-#[derive(Clone, Debug)]
-struct Calendar {
-    minutes: Field,
-    hours: Field,
-    days: Field,
-    months: Field,
-    weekdays: Field,
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-struct Field {
-    bits: u64,
-    is_wildcard: bool,
 }
 
 /// An IANA time zone. The empty name and `Local` mean UTC.
@@ -60,33 +36,7 @@ impl Schedule {
             Some(rest) => rest.split_once(' ').ok_or("expected a schedule after the time zone")?,
             None => (zone, text),
         };
-        let (zone, text) = (time_zone(zone)?, text.trim());
-        if let Some(interval) = text.strip_prefix("@every ") {
-            let nanos =
-                Duration::parse(interval).map_err(|error| format!("failed to parse duration {text}: {error}"))?;
-            return Ok(Schedule { rule: Rule::Every((nanos.0 / 1_000_000_000).max(1)), zone });
-        }
-        let text = match text {
-            "@yearly" | "@annually" => "0 0 1 1 *",
-            "@monthly" => "0 0 1 * *",
-            "@weekly" => "0 0 * * 0",
-            "@daily" | "@midnight" => "0 0 * * *",
-            "@hourly" => "0 * * * *",
-            _ if text.starts_with('@') => return Err(format!("unrecognized descriptor: {text}")),
-            _ => text,
-        };
-        let fields: Vec<&str> = text.split_whitespace().collect();
-        let [minutes, hours, days, months, weekdays] = fields[..] else {
-            return Err(format!("expected exactly 5 fields, found {}: [{}]", fields.len(), fields.join(" ")));
-        };
-        let calendar = Calendar {
-            minutes: Field::parse(minutes, 0, 59, &[])?,
-            hours: Field::parse(hours, 0, 23, &[])?,
-            days: Field::parse(days, 1, 31, &[])?,
-            months: Field::parse(months, 1, 12, MONTHS)?,
-            weekdays: Field::parse(weekdays, 0, 6, WEEKDAYS)?,
-        };
-        Ok(Schedule { rule: Rule::Calendar(calendar), zone })
+        Ok(Schedule { zone: time_zone(zone)?, rule: cron::parse(text.trim())? })
     }
 
     /// The first scheduled time after `time`, both in Unix seconds; `None` if there is none, as for February 30.
@@ -102,7 +52,7 @@ impl Schedule {
             let offset = i64::from(self.zone.to_offset(at).seconds());
             let transition = self.zone.following(at).next().map(|each| each.timestamp().as_second());
             let end = transition.filter(|end| *end > start).unwrap_or(horizon).min(horizon);
-            if let Some(local) = calendar.first(start + offset, end + offset) {
+            if let Some(local) = first(calendar, start + offset, end + offset) {
                 return Some(local - offset);
             }
             start = end;
@@ -134,64 +84,25 @@ impl Schedule {
     }
 }
 
-impl Calendar {
-    /// The first matching minute in `start..end`, in local seconds.
-    fn first(&self, start: i64, end: i64) -> Option<i64> {
-        let days = (start.div_euclid(DAY)..=end.div_euclid(DAY)).filter(|day| self.has_day(*day));
-        let hours = days.flat_map(|day| self.hours.values().map(move |hour| day * DAY + hour * 3600));
-        let hours = hours.filter(|hour| hour + 3600 > start);
-        let mut minutes = hours.flat_map(|hour| self.minutes.values().map(move |minute| hour + minute * 60));
-        // Without this, a field such as "," would have every hour up to the horizon searched.
-        self.minutes.values().next()?;
-        minutes.find(|time| *time >= start).filter(|time| *time < end)
-    }
-
-    fn has_day(&self, day: i64) -> bool {
-        let Ok(midnight) = Timestamp::from_second(day * DAY) else { return false };
-        let date = TimeZone::UTC.to_datetime(midnight);
-        // Day 0 was a Thursday.
-        let (by_date, by_weekday) = (self.days.has(date.day().into()), self.weekdays.has((day + 4).rem_euclid(7)));
-        let needs_both = self.days.is_wildcard || self.weekdays.is_wildcard;
-        self.months.has(date.month().into()) && if needs_both { by_date && by_weekday } else { by_date || by_weekday }
-    }
+/// The first matching minute in `start..end`, in local seconds.
+fn first(calendar: &[Field; 5], start: i64, end: i64) -> Option<i64> {
+    let [minutes, hours, ..] = *calendar;
+    let days = (start.div_euclid(DAY)..=end.div_euclid(DAY)).filter(|day| has_day(calendar, *day));
+    let hours = days.flat_map(|day| hours.values().map(move |hour| day * DAY + hour * 3600));
+    let hours = hours.filter(|hour| hour + 3600 > start);
+    let mut times = hours.flat_map(|hour| minutes.values().map(move |minute| hour + minute * 60));
+    // Without this, a field such as "," would have every hour up to the horizon searched.
+    minutes.values().next()?;
+    times.find(|time| *time >= start).filter(|time| *time < end)
 }
 
-impl Field {
-    fn parse(text: &str, min: i64, max: i64, names: &[&str]) -> Result<Field, String> {
-        let number = |text: &str| text.parse::<i64>().map_err(|_| format!("failed to parse int from {text}"));
-        let value = |text: &str| match names.iter().position(|name| name.eq_ignore_ascii_case(text)) {
-            Some(position) => Ok(min + position as i64),
-            None => number(text),
-        };
-        let mut field = Field::default();
-        for part in text.split(',').filter(|part| !part.is_empty()) {
-            let (range, step) = part.split_once('/').map_or((part, None), |(range, step)| (range, Some(step)));
-            let (first, last) = range.split_once('-').map_or((range, None), |(first, last)| (first, Some(last)));
-            let is_wildcard = matches!(first, "*" | "?");
-            let (first, last) = match last {
-                _ if is_wildcard => (min, max),
-                Some(last) => (value(first)?, value(last)?),
-                None if step.is_some() => (value(first)?, max),
-                None => (value(first)?, value(first)?),
-            };
-            if first < min || last > max || first > last {
-                return Err(format!("not a range within {min}-{max}: {part}"));
-            }
-            let step = usize::try_from(step.map_or(Ok(1), number)?).ok().filter(|step| *step > 0);
-            let step = step.ok_or_else(|| format!("step of range should be a positive number: {part}"))?;
-            field.bits |= (first..=last).step_by(step).fold(0, |bits, value| bits | (1_u64 << value));
-            field.is_wildcard |= is_wildcard && step == 1;
-        }
-        Ok(field)
-    }
-
-    fn has(self, value: i64) -> bool {
-        (self.bits >> value) & 1 == 1
-    }
-
-    fn values(self) -> impl Iterator<Item = i64> {
-        (0..60).filter(move |value| self.has(*value))
-    }
+fn has_day([_, _, days, months, weekdays]: &[Field; 5], day: i64) -> bool {
+    let Ok(midnight) = Timestamp::from_second(day * DAY) else { return false };
+    let date = TimeZone::UTC.to_datetime(midnight);
+    // Day 0 was a Thursday.
+    let (by_date, by_weekday) = (days.has(date.day().into()), weekdays.has((day + 4).rem_euclid(7)));
+    let needs_both = days.is_wildcard || weekdays.is_wildcard;
+    months.has(date.month().into()) && if needs_both { by_date && by_weekday } else { by_date || by_weekday }
 }
 
 #[cfg(test)]

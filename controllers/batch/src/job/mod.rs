@@ -12,7 +12,7 @@ mod scale;
 mod verdict;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::cache::Key;
@@ -21,6 +21,7 @@ use fairlead_client::controller::{Context, Error, Next, Reconciler, Writer, clai
 use fairlead_client::events::{Recorder, Severity};
 use fairlead_client::typed::{Cached, Delta, Lister};
 use fairlead_client::workqueue::Queue;
+use fairlead_sync::Mutex;
 use fairlead_typed::Kind as _;
 use fairlead_typed::batch_v1::Job;
 use fairlead_typed::core_v1::Pod;
@@ -94,10 +95,6 @@ fn is_ours(job: &Job) -> bool {
 }
 
 impl Jobs {
-    fn streaks(&self) -> MutexGuard<'_, HashMap<Key, backoff::Streak>> {
-        self.streaks.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The Job's pods. Adopted ones get the finalizer, so that they count even if they have finished already.
     async fn claim(&self, job: &Job, writer: &Writer) -> Result<Vec<Cached<Pod>>, Error> {
         claim_with(writer, job, &self.pods, |pod| selects(job, pod), pods::with_finalizer).await
@@ -109,7 +106,7 @@ impl Reconciler for Jobs {
 
     async fn reconcile(&self, key: &Key, writer: &Writer) -> Result<Next, Error> {
         let Some(job) = self.jobs.get(key).filter(|job| is_ours(job) && terminal_condition(job).is_none()) else {
-            self.streaks().remove(key);
+            self.streaks.lock().remove(key);
             return Ok(Next::Done);
         };
         if !matches!(job.spec().completion_mode(), None | Some("NonIndexed" | "Indexed")) {
@@ -119,7 +116,7 @@ impl Reconciler for Jobs {
         }
         let owned = self.claim(&job, writer).await?;
         let now = self.clock.now();
-        let delay = self.streaks().entry(key.clone()).or_default().observe(&job, &owned, now);
+        let delay = self.streaks.lock().entry(key.clone()).or_default().observe(&job, &owned, now);
         let plan = plan::plan(&job, &owned, delay, now);
         // A far deadline is approached in steps, since a timer cannot be arbitrarily long.
         let next = plan.again.map_or(Next::Done, |wait| Next::After(wait.min(Duration::from_secs(3600))));

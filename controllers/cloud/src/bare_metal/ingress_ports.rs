@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fairlead_api::object::{Object, Value};
-use fairlead_client::rest::{self, Client, ListOptions, Resource};
+use fairlead_client::rest::{self, Client, ListOptions, Resource, found};
 use fairlead_client::typed::Api;
 use fairlead_typed::Kind as _;
 use fairlead_typed::networking_v1::{Ingress, IngressClass};
@@ -13,10 +13,8 @@ const CONTROLLER: &str = "fairlead.io/ingress";
 const GROUP: &str = "gateway.networking.k8s.io";
 
 async fn list_if_installed(client: &Client, resource: Resource) -> Result<Vec<Object>, rest::Error> {
-    match client.api(&resource).list_all(&ListOptions::default()).await {
-        Err(error) if error.is_not_found() => Ok(Vec::new()),
-        listed => Ok(listed?.items),
-    }
+    let listed = found(client.api(&resource).list_all(&ListOptions::default()).await)?;
+    Ok(listed.map(|list| list.items).unwrap_or_default())
 }
 
 /// The rule of `fairlead_ingress::is_ours`. Another controller's Ingresses show the addresses of that controller's own Service.

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use async_trait::async_trait;
+use fairlead_sync::Mutex;
 use fairlead_typed::core_v1::{Node, NodeAddress};
 use serde::Deserialize;
 
@@ -75,7 +75,7 @@ impl Machines {
         let Some(path) = &self.path else { return Ok(Machine::default()) };
         let failed = |why: String| format!("cannot read --cloud-config {}: {why}", path.display());
         let text = read(path).map_err(|error| failed(error.to_string()))?;
-        let mut parsed = self.parsed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut parsed = self.parsed.lock();
         if parsed.as_ref().is_none_or(|(old, _)| *old != text) {
             let inventory = Inventory::parse(&text).map_err(failed)?;
             *parsed = Some((text, inventory));

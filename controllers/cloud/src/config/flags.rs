@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
-use fairlead_component::flags::{self, Flag, FlagError, duration, list, parsed, path, switch, without_effect};
+use fairlead_component::flags::{self, Flag, FlagError, duration, has, list, parsed, path, switch, without_effect};
 use ipnet::IpNet;
 
 use super::Config;
@@ -103,10 +103,6 @@ pub enum Request {
 /// What `--help` prints.
 pub fn usage() -> &'static str {
     USAGE
-}
-
-fn has(names: &str, name: &str) -> bool {
-    names.split_whitespace().any(|each| each == name)
 }
 
 /// Parses the arguments after the program's name.

@@ -1,17 +1,15 @@
 //! Finds a Service's pods and a pod's Services through indexes, and tracks when they last changed.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use fairlead_api::time::Precision;
 use fairlead_client::cache::Key;
 use fairlead_client::controller::Controller;
 use fairlead_client::typed::{Cached, Delta, Index, Lister};
+use fairlead_sync::Mutex;
 use fairlead_typed::core_v1::{Pod, Service};
 use fairlead_typed::{Instant, Kind as _};
-
-use crate::support::lock;
 
 fn term(namespace: &str, (key, value): (&str, &str)) -> String {
     [namespace, "/", key, "=", value].concat()
@@ -74,11 +72,11 @@ impl TriggerTimes {
     pub(super) fn observe(&self, service: &Service, pods: &[Cached<Pod>]) -> Option<String> {
         let transitions = pods.iter().filter_map(|pod| pod.status().condition("Ready")?.last_transition_time());
         let latest = transitions.chain(service.creation_timestamp()).max()?;
-        let previous = lock(&self.0).insert(Key::of(service), latest);
+        let previous = self.0.lock().insert(Key::of(service), latest);
         (previous < Some(latest)).then(|| latest.format(Precision::Seconds))
     }
 
     pub(super) fn forget(&self, key: &Key) {
-        lock(&self.0).remove(key);
+        self.0.lock().remove(key);
     }
 }

@@ -6,8 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_api::json;
 use fairlead_api::object::Object;
-use fairlead_client::rest::{self, DeleteOptions, Error, Propagation};
+use fairlead_client::rest::{self, DeleteOptions, Error, Propagation, found};
 use fairlead_federation_api::{ObjectId, short_hash};
 use fairlead_typed::apps_v1::StatefulSet;
 use fairlead_typed::batch_v1::Job;
@@ -19,7 +20,7 @@ use fairlead_typed::{IntOrString, Kind as _, metadata};
 use super::{Agent, Confirmed, fence};
 use crate::kinds::{Order, SOURCE_UID, WORK_LABEL, WorkSpec, WorkStatus, as_kind, edit_as, is_kind};
 use crate::plan::{manifest, ordinals, readiness, sum};
-use crate::{MANAGER, found, lock, planted};
+use crate::{MANAGER, planted};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// After a rejection, since nothing announces that its cause is gone. Also for a status that depends on other objects.
@@ -36,7 +37,7 @@ fn fingerprint(object: &Object) -> String {
     let mut fields = object.fields.clone();
     fields.remove("status");
     fields.map_entry("metadata").retain(|field, _| ["uid", "labels", "annotations"].contains(&field));
-    short_hash(&manifest::to_json(&fields.into()))
+    short_hash(&json::to_string(&fields.into()))
 }
 
 pub(super) fn failure(reason: &str, message: impl Into<String>) -> WorkStatus {
@@ -119,8 +120,8 @@ fn wanted(name: &str, spec: &WorkSpec, api: &rest::Api, live: Option<&Object>) -
 impl Agent {
     pub(super) async fn carry_out(&self, name: String) -> Result<(), Error> {
         let Some(order) = self.order(&name) else {
-            lock(&self.applied).remove(&name);
-            if lock(&self.outcomes).remove(&name).is_some() {
+            self.applied.lock().remove(&name);
+            if self.outcomes.lock().remove(&name).is_some() {
                 self.orphans_changed.notify_one();
             }
             return Ok(());
@@ -152,7 +153,7 @@ impl Agent {
             self.orphans_changed.notify_one();
         }
         status.observed_generation = order.generation;
-        lock(&self.outcomes).insert(name.clone(), (order, status));
+        self.outcomes.lock().insert(name.clone(), (order, status));
         self.to_report.add(name);
         Ok(())
     }
@@ -186,7 +187,8 @@ impl Agent {
         let request = fingerprint(&object);
         let is_unchanged = |live: &Object| {
             let is_same = |last: &Applied| last.fingerprint == fingerprint(live) || planted::is(planted::DRIFT_IGNORED);
-            lock(&self.applied)
+            self.applied
+                .lock()
                 .get(name)
                 .is_some_and(|it| it.order.spec == *spec && it.request == request && is_same(it))
         };
@@ -195,7 +197,7 @@ impl Agent {
             live => match self.write(name, spec, api, object, live.as_ref()).await? {
                 Ok(live) => {
                     let applied = Applied { order: Arc::clone(order), request, fingerprint: fingerprint(&live) };
-                    lock(&self.applied).insert(name.into(), applied);
+                    self.applied.lock().insert(name.into(), applied);
                     live
                 }
                 Err(status) => return Ok(status),
@@ -210,8 +212,8 @@ impl Agent {
 
     /// The last status of a Job that has finished here. Its deletion is no drift: creating it again would run it again.
     fn finished(&self, name: &str, order: &Confirmed) -> Option<WorkStatus> {
-        let known = lock(&self.outcomes).get(name).map(|(_, status)| status.clone());
-        let last = known.unwrap_or_else(|| lock(&order.reported).clone());
+        let known = self.outcomes.lock().get(name).map(|(_, status)| status.clone());
+        let last = known.unwrap_or_else(|| order.reported.lock().clone());
         let is_finished = !last.finished_source.is_empty() && last.finished_source == order.spec.source_uid;
         is_finished.then(|| WorkStatus { reason: String::new(), message: String::new(), ..last })
     }

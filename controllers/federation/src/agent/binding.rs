@@ -1,7 +1,7 @@
 //! Keeps a binding from granting a role of the member that the hub has not checked. The agent itself may bind any.
 
 use fairlead_api::object::Object;
-use fairlead_client::rest::Error;
+use fairlead_client::rest::{Error, found};
 use fairlead_client::typed::resource;
 use fairlead_typed::metadata;
 use fairlead_typed::rbac_v1::{ClusterRole, ClusterRoleBinding, Role, RoleBinding, Subject};
@@ -9,7 +9,6 @@ use fairlead_typed::rbac_v1::{ClusterRole, ClusterRoleBinding, Role, RoleBinding
 use super::Agent;
 use crate::kinds::{SOURCE_UID, WorkSpec, as_kind, edit_as};
 use crate::plan::roles;
-use crate::{found, lock};
 
 fn subjects(binding: &Object) -> impl Iterator<Item = &Subject> {
     let subjects = as_kind(binding).map(RoleBinding::subjects).or(as_kind(binding).map(ClusterRoleBinding::subjects));
@@ -47,7 +46,7 @@ impl Agent {
     }
 
     pub(super) fn enqueue_bindings(&self, role: &str) {
-        let orders = lock(&self.orders);
+        let orders = self.orders.lock();
         let bindings = orders.iter().filter(|(_, order)| order.spec.role.as_ref().is_some_and(|it| it.work == role));
         bindings.for_each(|(name, _)| self.to_apply.add(name.clone()));
     }

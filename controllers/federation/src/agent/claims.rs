@@ -6,14 +6,13 @@
 use std::collections::HashSet;
 
 use fairlead_api::object::{Object, Value};
-use fairlead_client::rest::{DeleteOptions, Error, ListOptions, Patch};
+use fairlead_client::rest::{DeleteOptions, Error, ListOptions, Patch, found};
 use fairlead_client::typed::{Api, resource};
 use fairlead_typed::apps_v1::StatefulSet;
 use fairlead_typed::core_v1::{Namespace, PersistentVolumeClaim, Pod};
 use fairlead_typed::{Kind as _, metadata};
 
 use super::Agent;
-use crate::found;
 use crate::kinds::{KEPT, ORDINAL, WorkSpec};
 use crate::plan::claims::first_ordinal;
 

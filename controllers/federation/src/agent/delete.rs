@@ -1,13 +1,12 @@
 //! Carries out an order to delete. Unless it carries a user's own deletion, every claim stays.
 
 use fairlead_api::object::Object;
-use fairlead_client::rest::{self, DeleteOptions, Error, ListOptions, Propagation};
+use fairlead_client::rest::{self, DeleteOptions, Error, ListOptions, Propagation, found};
 use fairlead_client::typed::Api;
 use fairlead_typed::core_v1::Pod;
 
 use super::apply::{POLL_INTERVAL, failure, has_source, is_ours, owns_claim};
 use super::{Agent, fence};
-use crate::found;
 use crate::kinds::{AT_MOST_ONE, WorkSpec, WorkStatus, as_kind};
 use crate::plan::{claims, manifest};
 

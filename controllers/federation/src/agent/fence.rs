@@ -9,7 +9,7 @@ use std::time::Duration;
 use fairlead_api::time::{Instant, Precision};
 use fairlead_client::cache::Key;
 use fairlead_client::clock;
-use fairlead_client::rest::{Client, DeleteOptions, Error, ListOptions, Selection};
+use fairlead_client::rest::{Client, DeleteOptions, Error, ListOptions, Selection, found};
 use fairlead_client::typed::{Api, Lister};
 use fairlead_client::workqueue::Queue;
 use fairlead_services::{RUN_UNTIL, run_until};
@@ -17,7 +17,6 @@ use fairlead_typed::core_v1::{Node, Pod};
 use fairlead_typed::{InstantExt as _, Kind as _};
 
 use super::{Agent, Handle, Link, queue, serve};
-use crate::found;
 use crate::kinds::{AT_MOST_ONE, Order, WorkSpec};
 
 pub(super) fn is_gated(pod: &Pod) -> bool {

@@ -18,7 +18,6 @@ use super::Agent;
 use super::apply::has_source;
 use super::ungated::{is_pod_of, left_by};
 use crate::kinds::{AT_MOST_ONE, Report, WORK_LABEL, is_kind};
-use crate::lock;
 
 /// Of orphans, and of claims. The rest are counted.
 const LISTED_MAX: usize = 20;
@@ -61,11 +60,11 @@ impl Agent {
                 .iter()
                 .map(|it| it.name().into())
                 .collect(),
-            None => lock(&self.orders).keys().cloned().collect(),
+            None => self.orders.lock().keys().cloned().collect(),
         };
         let mut orphans = Vec::new();
         // Namespaces are created without a Work.
-        for (resource, (informer, _)) in lock(&self.watches).iter().filter(|(it, _)| it.kind != Namespace::KIND) {
+        for (resource, (informer, _)) in self.watches.lock().iter().filter(|(it, _)| it.kind != Namespace::KIND) {
             for object in informer.lister().list() {
                 if let Some(work) = left_by(&resource.kind, &object) {
                     let id = id_of(resource, &object);
@@ -140,14 +139,14 @@ impl Agent {
 
     /// Makes sure that changes of the federation's objects of a resource are noticed.
     pub(super) fn watch(&self, resource: &rest::Resource) -> Informer {
-        let mut watches = lock(&self.watches);
+        let mut watches = self.watches.lock();
         let (informer, _) = watches.entry(resource.clone()).or_insert_with(|| {
             let mut options = InformerOptions::default();
             options.selection.labels = WORK_LABEL.into();
             let informer = Informer::new(self.client().api(resource).metadata(), options);
             let (queue, stop) = (self.to_apply.clone(), self.context.shutdown().clone());
             let (group, kind) = (resource.group_version.group.clone(), resource.kind.clone());
-            let known: Vec<String> = lock(&self.orders).keys().cloned().collect();
+            let known: Vec<String> = self.orders.lock().keys().cloned().collect();
             let shared = informer.clone();
             let task = fairlead_task::spawn(async move {
                 let (mut handlers, changed) = (Processor::default(), queue.clone());

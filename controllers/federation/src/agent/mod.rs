@@ -19,13 +19,14 @@ mod ungated;
 
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::controller::Context;
 use fairlead_client::rest::{self, Client, Config, Resource, Selection};
 use fairlead_client::typed::Informer;
 use fairlead_client::workqueue::{Queue, RateLimit};
+use fairlead_sync::Mutex;
 use fairlead_task::BoxFuture;
 use fairlead_typed::core_v1::Secret;
 use futures::future::join_all;
@@ -160,7 +161,7 @@ impl Agent {
     }
 
     fn order(&self, name: &str) -> Option<Arc<Confirmed>> {
-        crate::lock(&self.orders).get(name).cloned()
+        self.orders.lock().get(name).cloned()
     }
 
     fn credentials(&self) -> Result<Token, Error> {

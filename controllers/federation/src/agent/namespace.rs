@@ -4,7 +4,7 @@
 //! A namespace records the UID of the hub's, and passes to another of that name only when it is empty.
 
 use fairlead_api::object::Object;
-use fairlead_client::rest::{DeleteOptions, Error, ListOptions, Patch};
+use fairlead_client::rest::{DeleteOptions, Error, ListOptions, Patch, found};
 use fairlead_client::typed::Api;
 use fairlead_federation_api::ObjectId;
 use fairlead_services::IMPORT_LABEL;
@@ -12,7 +12,6 @@ use fairlead_typed::core_v1::{Namespace, PersistentVolumeClaim, ServiceAccount};
 use fairlead_typed::{Kind as _, metadata};
 
 use super::Agent;
-use crate::found;
 use crate::kinds::{NAMESPACE_UID, SOURCE_UID, WORK_LABEL, WorkSpec};
 use crate::plan::manifest::pod_security;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use fairlead_api::object::Object;
 use fairlead_client::cache::{Informer, Key, Processor};
 use fairlead_client::controller::Context;
-use fairlead_client::rest::{self, Client, Error, ListOptions, Selection};
+use fairlead_client::rest::{self, Client, Error, ListOptions, Selection, found};
 use fairlead_client::typed::{Api, Index, Lister, resource};
 use fairlead_federation_api::{Condition, ProfileStatus};
 use fairlead_services::{IMPORT_LABEL, ROUTES_CONFIG_MAP, service_of, slices_of};
@@ -19,12 +19,12 @@ use serde_json::json;
 
 use super::{Agent, Handle, Link, queue, serve};
 use crate::clusterset::{self, Export, Network, derived_name};
+use crate::crds;
 use crate::kinds::{
     ClusterProfile, Conditions, ServiceExport, ServiceImport, SharedNetwork, SharedService, member_namespace, named,
     spec, status, with,
 };
 use crate::membership::{SYSTEM, apply, has_code, remove};
-use crate::{crds, found};
 
 /// The queue's key for the routes. All others are `NAMESPACE.NAME`.
 const ROUTES: &str = "routes";

@@ -5,16 +5,17 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_api::object::{Map, Object};
 use fairlead_client::cache::{Change, Reflector};
 use fairlead_client::clock;
-use fairlead_client::rest::{self, Client, Event, Patch, Selection};
+use fairlead_client::rest::{self, Client, Event, Patch, Selection, found};
 use fairlead_client::token_refresh;
 use fairlead_client::typed::{Api, resource};
 use fairlead_federation_api::{MEMBER, encode};
+use fairlead_sync::Mutex;
 use fairlead_typed::coordination_v1::Lease;
 use fairlead_typed::{InstantExt as _, Kind as _};
 use tokio::sync::mpsc;
@@ -23,7 +24,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use super::{Agent, Confirmed, Handle, Link, serve};
 use crate::kinds::{HELD, Order, SEQUENCE, Work, WorkSpec, WorkStatus, member_namespace, status};
 use crate::membership::{self, STATE, SYSTEM, cluster_id, has_code};
-use crate::{Error, Token, found, lock, planted};
+use crate::{Error, Token, planted};
 
 /// Changes that wait for a heartbeat. The watch then waits too.
 const CHANGES_MAX: usize = 256;
@@ -231,11 +232,11 @@ impl Agent {
                         self.replace_orders(&works);
                     }
                     Change::Event(Event::Added(work) | Event::Modified(work)) => {
-                        lock(&self.orders).insert(work.name().into(), confirmed(&work));
+                        self.orders.lock().insert(work.name().into(), confirmed(&work));
                         self.to_apply.add(work.name().into());
                     }
                     Change::Event(Event::Deleted(work)) => {
-                        lock(&self.orders).remove(work.name());
+                        self.orders.lock().remove(work.name());
                         self.to_apply.add(work.name().into());
                     }
                     Change::Event(_) => {}
@@ -248,7 +249,7 @@ impl Agent {
 
     fn replace_orders(&self, works: &[Object]) {
         let mut new: BTreeMap<_, _> = works.iter().map(|work| (work.name().to_owned(), confirmed(work))).collect();
-        let mut orders = lock(&self.orders);
+        let mut orders = self.orders.lock();
         for (name, old) in orders.iter().filter(|_| planted::is(planted::ABSENCE_DELETES)) {
             let spec = WorkSpec { order: Order::Delete, ..old.spec.clone() };
             let order = Confirmed { uid: String::new(), generation: 0, spec, reported: Mutex::default() };
@@ -259,14 +260,14 @@ impl Agent {
     }
 
     async fn report(&self, works: &rest::Api, name: String) -> Result<(), rest::Error> {
-        let Some((order, status)) = lock(&self.outcomes).get(&name).cloned() else { return Ok(()) };
+        let Some((order, status)) = self.outcomes.lock().get(&name).cloned() else { return Ok(()) };
         // An outcome from an earlier session may be for another order with the same generation, on a hub that was restored.
         let is_current = self.link.borrow().is_some() && self.order(&name).is_some_and(|it| Arc::ptr_eq(&it, &order));
-        if is_current && *lock(&order.reported) != status {
+        if is_current && *order.reported.lock() != status {
             // Until the response, the hub may have either.
-            *lock(&order.reported) = WorkStatus::default();
+            *order.reported.lock() = WorkStatus::default();
             send_status(works, &name, &order.uid, &status).await?;
-            *lock(&order.reported) = status;
+            *order.reported.lock() = status;
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Finds what an at-most-one workload still has from before it was one. Such pods hold no permit, so no fence stops them.
 
 use fairlead_api::object::{Map, Object};
-use fairlead_client::rest::{Error, ListOptions, Patch};
+use fairlead_client::rest::{Error, ListOptions, Patch, found};
 use fairlead_client::typed::{Api, resource};
 use fairlead_federation_api::ObjectId;
 use fairlead_typed::apps_v1::{ControllerRevision, DaemonSet, Deployment, ReplicaSet, StatefulSet};
@@ -11,7 +11,6 @@ use fairlead_typed::meta_v1::LabelSelector;
 use fairlead_typed::{Kind as _, metadata};
 
 use super::Agent;
-use crate::found;
 use crate::kinds::{AT_MOST_ONE, WORK_LABEL, as_kind};
 use crate::plan::{manifest, sum};
 

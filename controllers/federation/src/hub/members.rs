@@ -22,7 +22,6 @@ use crate::kinds::{
     ClusterProfile, HELD, LEASE_SECONDS, MemberReport, Report, SEQUENCE, member_namespace, member_of, spec, status,
     with,
 };
-use crate::lock;
 use crate::membership::{AGENT, FINALIZER, remove};
 use crate::plan::fleet::{Fleet, Signs, State};
 
@@ -67,7 +66,7 @@ impl Hub {
     pub(super) fn lease_changed(&self, delta: &Delta<Lease>) {
         let lease = delta.object();
         let Some(member) = member_of(lease).filter(|_| lease.name() == MEMBER) else { return };
-        let (mut members, at) = (lock(&self.members), self.started.elapsed());
+        let (mut members, at) = (self.members.lock(), self.started.elapsed());
         let heartbeat_at = match delta {
             Delta::Updated { old, new } if old.annotation(SEQUENCE) != new.annotation(SEQUENCE) => Some(at),
             Delta::Added(_) if members.fleet.is_some() => Some(at),
@@ -79,7 +78,7 @@ impl Hub {
 
     /// Whether a member's Lease has been unchanged for this long, up to a consistent read that begins now.
     pub(super) async fn is_silent(&self, member: &str, time: Duration, writer: &Writer) -> Result<bool, Error> {
-        let seen = lock(&self.members).leases.get(member).map(|seen| (seen.resource_version.clone(), seen.at));
+        let seen = self.members.lock().leases.get(member).map(|seen| (seen.resource_version.clone(), seen.at));
         let (version, at) = seen.unwrap_or_default();
         if self.started.elapsed().saturating_sub(at) < time {
             return Ok(false);
@@ -91,7 +90,7 @@ impl Hub {
     pub(super) fn report_changed(&self, delta: &Delta<MemberReport>) {
         let Some(member) = member_of(delta.object()).filter(|_| delta.object().name() == MEMBER) else { return };
         let new = (!matches!(delta, Delta::Deleted(_))).then(|| spec::<Report>(delta.object()));
-        let mut members = lock(&self.members);
+        let mut members = self.members.lock();
         let old = members.reports.remove(member).and_then(|old| old.network);
         members.are_networks_stale |= old.as_ref() != new.as_ref().and_then(|new| new.network.as_ref());
         members.reports.extend(new.map(|new| (member.to_owned(), new)));
@@ -128,7 +127,7 @@ impl Hub {
 
     /// Computes the members' states, and enqueues what a change of them concerns.
     fn refresh(&self) -> Arc<Fleet> {
-        let mut members = lock(&self.members);
+        let mut members = self.members.lock();
         let (old, profiles) = (members.fleet.clone().unwrap_or_default(), self.profiles.within(NAMESPACE));
         let signs = profiles.iter().map(|profile| (profile.name().to_owned(), self.signs(&members, profile)));
         let new = Arc::new(old.next(signs.collect(), self.started.elapsed()));
@@ -161,21 +160,21 @@ impl Hub {
 
     /// The members as of the last half second. Only workers call it, so the caches have synced.
     pub(super) fn fleet(&self) -> Arc<Fleet> {
-        let known = lock(&self.members).fleet.clone();
+        let known = self.members.lock().fleet.clone();
         known.unwrap_or_else(|| self.refresh())
     }
 
     pub(super) async fn monitor(&self) -> Infallible {
         loop {
             tokio::time::sleep(MONITOR_INTERVAL).await;
-            if lock(&self.members).fleet.is_some() {
+            if self.members.lock().fleet.is_some() {
                 self.refresh();
             }
         }
     }
 
     fn profile_status(&self, name: &str, state: State, old: &[Condition]) -> ProfileStatus {
-        let (members, mut status) = (lock(&self.members), ProfileStatus::default());
+        let (members, mut status) = (self.members.lock(), ProfileStatus::default());
         let report = members.reports.get(name);
         let message = match state {
             State::Ready => "",
@@ -256,7 +255,7 @@ impl Hub {
         let mut released = profile.clone();
         released.set_finalizers(profile.finalizers().filter(|it| *it != FINALIZER).map(str::to_owned));
         writer.patch(profile, &released).await?;
-        lock(&self.members).leases.remove(name);
+        self.members.lock().leases.remove(name);
         Ok(Next::Done)
     }
 }

@@ -11,7 +11,7 @@ mod sharing;
 mod sources;
 
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::cache::Key;
@@ -22,6 +22,7 @@ use fairlead_client::rest::{self, Client, Config};
 use fairlead_client::typed::{Cached, Delta, Lister, resource};
 use fairlead_client::workqueue::Queue;
 use fairlead_federation_api::{NAMESPACE, ObjectId};
+use fairlead_sync::Mutex;
 use fairlead_typed::ResourceKind;
 use fairlead_typed::apps_v1::ReplicaSet;
 use fairlead_typed::coordination_v1::Lease;

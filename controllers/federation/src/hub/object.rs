@@ -7,7 +7,7 @@ use fairlead_api::object::{Object, Value};
 use fairlead_client::cache::Key;
 use fairlead_client::controller::{self, Next, Writer};
 use fairlead_client::events::Severity;
-use fairlead_client::rest::{self, ListOptions};
+use fairlead_client::rest::{self, ListOptions, found};
 use fairlead_client::typed::{Cached, Delta, Index};
 use fairlead_federation_api::{ObjectId, Placed, decode};
 use fairlead_typed::Kind as _;
@@ -15,7 +15,6 @@ use fairlead_typed::core_v1::{ResourceQuota, Secret};
 
 use super::sources::Source;
 use super::{Hub, Outcome, Task, orphan, rights, store};
-use crate::found;
 use crate::kinds::{
     CustomResourceDefinition, KeptFor, Order, Placement, SOURCE_UID, Served, Work, WorkSpec, WorkStatus, as_kind,
     is_kind, member_namespace, member_of, status, with,

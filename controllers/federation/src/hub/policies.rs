@@ -15,7 +15,6 @@ use fairlead_typed::ResourceKind;
 
 use super::{Hub, Outcome, Task};
 use crate::kinds::{Conditions, Placement, status};
-use crate::lock;
 use crate::policy::Policy;
 
 /// Lets the problems of many objects cost one write of a policy's status.
@@ -61,19 +60,19 @@ fn refresh(policies: &mut Policies, resource: &Resource, cache: &Lister, key: &K
 
 impl Hub {
     pub(super) fn policies_of(&self, object: &Object) -> Vec<Arc<Policy>> {
-        let policies = lock(&self.policies);
+        let policies = self.policies.lock();
         let all = policies.get(object.namespace()).into_iter().flatten().map(|(_, (_, policy))| policy);
         all.filter(|policy| policy.selects(object)).cloned().collect()
     }
 
     pub(super) fn placement_policy(&self, namespace: &str, name: &str) -> Option<Arc<Policy>> {
         let title = format!("{}PlacementPolicy/{name}", if namespace.is_empty() { "Cluster" } else { "" });
-        lock(&self.policies).get(namespace)?.get(&title).map(|(_, policy)| Arc::clone(policy))
+        self.policies.lock().get(namespace)?.get(&title).map(|(_, policy)| Arc::clone(policy))
     }
 
     pub(super) fn policy_changed<K: ResourceKind>(&self, delta: &Delta<K>) {
         let (object, cache) = (delta.object(), self.context.untyped_informer(&resource::<K>()).lister());
-        let changed = refresh(&mut lock(&self.policies), &resource::<K>(), &cache, &delta.key());
+        let changed = refresh(&mut self.policies.lock(), &resource::<K>(), &cache, &delta.key());
         changed.iter().for_each(|policy| self.enqueue_selected(object.namespace(), policy));
         self.queue.add(Task::Policy(object.namespace().into(), format!("{}/{}", K::KIND, object.name())));
     }
@@ -95,7 +94,7 @@ impl Hub {
 
     /// Checks the policies that name a kind again, or all. That also starts the informers of their kinds.
     pub(super) fn enqueue_policies(&self, kind: Option<&str>) {
-        for (namespace, policies) in lock(&self.policies).iter() {
+        for (namespace, policies) in self.policies.lock().iter() {
             for (title, (_, policy)) in policies {
                 if kind.is_none_or(|kind| policy.resources.iter().any(|it| it.kind == kind)) {
                     self.queue.add(Task::Policy(namespace.clone(), title.clone()));
@@ -142,7 +141,7 @@ impl Hub {
     }
 
     pub(super) async fn sync_policy(&self, namespace: &str, title: &str, writer: &Writer) -> Outcome {
-        let known = lock(&self.policies).get(namespace).and_then(|within| within.get(title).cloned());
+        let known = self.policies.lock().get(namespace).and_then(|within| within.get(title).cloned());
         let Some((resource, policy)) = known else { return Ok(Next::Done) };
         let object = self.context.untyped_informer(&resource).lister().get(&Key::new(namespace, &policy.name));
         let Some(object) = object else { return Ok(Next::Done) };

@@ -1,6 +1,7 @@
 //! A ReplicaSet without pods for each Deployment on the hub. Helm 3 waits for the ready replicas of the ReplicaSet that has the
 //! Deployment's template, and not for the Deployment's own status.
 
+use fairlead_api::json;
 use fairlead_client::controller::{Next, Writer};
 use fairlead_client::rest::Error;
 use fairlead_client::typed::Delta;
@@ -10,11 +11,10 @@ use fairlead_typed::{Kind as _, Struct as _};
 
 use super::{Hub, Outcome, Task};
 use crate::kinds::SHADOW;
-use crate::plan::manifest::to_json;
 
 fn shadow(deployment: &Deployment) -> ReplicaSet {
     let template = deployment.spec().template();
-    let hash = short_hash(&format!("{}{}", deployment.uid(), to_json(&template.as_map().clone().into())));
+    let hash = short_hash(&format!("{}{}", deployment.uid(), json::to_string(&template.as_map().clone().into())));
     let mut set = ReplicaSet::named(deployment.namespace(), &format!("{:.240}-{hash:.10}", deployment.name()));
     set.meta_mut().set_labels(template.metadata().labels().iter().chain([(SHADOW, "true")]));
     set.meta_mut().set_owner_references([deployment.controller_reference()]);

@@ -9,7 +9,6 @@ use fairlead_federation_api::encode;
 use super::{Hub, Outcome, Task, store};
 use crate::clusterset::{Export, NAMESPACE, Network};
 use crate::kinds::{SharedNetwork, SharedService, member_namespace, member_of, spec};
-use crate::lock;
 use crate::membership::{AGENT, IMPORTER_ROLE, binding};
 use crate::plan::fleet::State;
 
@@ -31,7 +30,7 @@ impl Hub {
     }
 
     fn network(&self, member: &str) -> Option<Network> {
-        lock(&self.members).networks.get(member)?.clone().ok()
+        self.members.lock().networks.get(member)?.clone().ok()
     }
 
     pub(super) async fn sync_network(&self, member: &str, writer: &Writer) -> Result<(), Error> {

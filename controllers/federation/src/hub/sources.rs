@@ -13,7 +13,6 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{Hub, Task};
 use crate::kinds::{CustomResourceDefinition, Served, spec};
-use crate::lock;
 
 const SCALABLE: [&str; 4] = ["Deployment", "StatefulSet", "ReplicaSet", "ReplicationController"];
 const BY_KIND: Index<CustomResourceDefinition> = Index::new("kind", |crd| vec![spec::<Definition>(crd).key()]);
@@ -103,7 +102,7 @@ fn trim(object: &mut Object) {
 impl Hub {
     /// `None` if the hub does not serve the kind.
     pub(super) fn source(&self, group: &str, kind: &str) -> Option<Arc<Source>> {
-        let (mut sources, key) = (lock(&self.sources), key(group, kind));
+        let (mut sources, key) = (self.sources.lock(), key(group, kind));
         if let Some(source) = sources.running.get(&key) {
             return Some(Arc::clone(source));
         }
@@ -127,7 +126,7 @@ impl Hub {
         let served = definition.served().filter(|_| !matches!(delta, Delta::Deleted(_)));
         let is_outdated = |source: &Arc<Source>| source.served.custom && Some(&source.served) != served.as_ref();
         let key = definition.key();
-        if lock(&self.sources).running.extract_if(|known, it| *known == key && is_outdated(it)).count() > 0 {
+        if self.sources.lock().running.extract_if(|known, it| *known == key && is_outdated(it)).count() > 0 {
             self.enqueue_placed();
         }
         self.enqueue_policies(Some(&definition.names.kind));

@@ -1,5 +1,6 @@
 //! What charts hold besides plain workloads: hooks, claims, budgets, autoscalers, roles and large ConfigMaps.
 
+use fairlead_api::json;
 use fairlead_federation_api::ObjectId;
 use fairlead_typed::Kind as _;
 use fairlead_typed::batch_v1::Job;
@@ -111,7 +112,7 @@ fn a_manifest_full_of_quotes_is_not_escaped_twice() {
     world.set("clusters: {names: [a]}");
     let (spec, mut work) = (&world.works["a"].spec, Work::default());
     work.fields.insert("spec", spec.encoded());
-    assert!(manifest::to_json(&spec.encoded()).len() < manifest::BYTES_MAX);
+    assert!(json::to_string(&spec.encoded()).len() < manifest::BYTES_MAX);
     assert!(WorkSpec::of(&work) == *spec);
 }
 

@@ -34,12 +34,6 @@ const LOCAL_OBJECTS: [(&str, &str, &str); 4] = [
     ("ConfigMap", "kube-system", "kube-apiserver-legacy-service-account-token-tracking"),
 ];
 
-pub(crate) fn to_json(value: &Value) -> String {
-    let mut bytes = Vec::new();
-    json::encode_value(&mut bytes, value);
-    String::from_utf8_lossy(&bytes).into_owned()
-}
-
 pub(crate) fn from_json(text: &str) -> Option<Map> {
     json::decode_free(text.as_bytes(), json::Unknown::Ignore).ok().map(|decoded| decoded.fields)
 }
@@ -120,7 +114,7 @@ pub(super) fn portable(source: &Object) -> Object {
 }
 
 fn owns(field_set: &Value, path: &[&str]) -> bool {
-    from_json(&to_json(field_set)).is_some_and(|set| Value::Map(set).at(path).is_some())
+    from_json(&json::to_string(field_set)).is_some_and(|set| Value::Map(set).at(path).is_some())
 }
 
 /// Applies a rule of an override policy.

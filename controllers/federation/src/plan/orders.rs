@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use fairlead_api::json;
 use fairlead_api::object::Object;
 use fairlead_federation_api::Problem;
 
@@ -323,7 +324,7 @@ impl<'a> Decision<'a> {
             work.at_most_one = Some(Fence { seconds: input.fleet.lease_max.as_secs() + grace, enforced: false });
         }
         manifest::set_replicas(&mut object, &base.served.replicas_path, None);
-        work.manifest = manifest::to_json(&object.fields.into());
+        work.manifest = json::to_string(&object.fields.into());
         if work.manifest.len() > manifest::BYTES_MAX {
             return Err(problem("TooLarge", format!("it has more than {} bytes as JSON", manifest::BYTES_MAX), policy));
         }

@@ -1,6 +1,7 @@
 //! Whether an object in a member is ready, by the rules of `kubectl rollout status` for workloads and by convention otherwise.
 
-use fairlead_api::object::{Map, Object, Value};
+use fairlead_api::json;
+use fairlead_api::object::{Map, Object};
 use fairlead_typed::Struct as _;
 use fairlead_typed::apps_v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet, StatefulSetStatus};
 use fairlead_typed::batch_v1::{CronJobStatus, Job};
@@ -42,7 +43,7 @@ fn of_other(object: &Object, wanted: i64, running: Option<i64>) -> bool {
 }
 
 fn ready_condition(status: &Map) -> Option<&Map> {
-    let mut conditions = status.list("conditions").iter().filter_map(Value::as_map);
+    let mut conditions = status.maps("conditions");
     conditions.find(|it| matches!(it.text("type"), Some("Ready" | "Available")))
 }
 
@@ -75,7 +76,7 @@ pub(crate) fn assess(object: &Object, replicas_path: &str) -> WorkStatus {
         ready: observed && workload.unwrap_or_else(|| of_other(object, replicas, count("readyReplicas"))),
         replicas,
         ready_replicas: count("readyReplicas").unwrap_or(0),
-        status: status.map(manifest::to_json).filter(|json| json.len() <= STATUS_BYTES_MAX).unwrap_or_default(),
+        status: status.map(json::to_string).filter(|json| json.len() <= STATUS_BYTES_MAX).unwrap_or_default(),
         finished_source: finished
             .and_then(|job| job.metadata().annotations().get(SOURCE_UID))
             .unwrap_or_default()

@@ -1,5 +1,6 @@
 //! Compares the role that a binding reaches in a member with the one that the hub's apiserver has let its author grant.
 
+use fairlead_api::json;
 use fairlead_api::object::Object;
 use fairlead_federation_api::ObjectId;
 use fairlead_typed::rbac_v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding};
@@ -30,7 +31,7 @@ pub(crate) fn checked(id: &ObjectId, role: Option<&Object>) -> CheckedRole {
         work: id.record_name(),
         uid: role.map_or("", Object::uid).into(),
         is_default: role.is_some_and(is_default),
-        rules: manifest::to_json(&Role::default().with_rules(rules).into_object().fields.into()),
+        rules: json::to_string(&Role::default().with_rules(rules).into_object().fields.into()),
     }
 }
 

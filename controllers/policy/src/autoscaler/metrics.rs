@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use fairlead_api::gvk::GroupVersion;
-use fairlead_api::object::{Map, Object, Value};
+use fairlead_api::object::{Map, Object};
+use fairlead_api::text::percent_encode;
 use fairlead_api::time::Precision;
 use fairlead_client::rest::{self, Client, Resource};
 use fairlead_typed::{Instant, Quantity};
@@ -27,14 +28,7 @@ pub(super) struct Metrics<'a> {
 }
 
 fn escape(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~*".contains(&byte);
-    text.bytes()
-        .map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
-        .collect()
-}
-
-fn maps<'m>(map: &'m Map, field: &str) -> impl Iterator<Item = &'m Map> + use<'m> {
-    map.list(field).iter().filter_map(Value::as_map)
+    percent_encode(text, b"*")
 }
 
 fn milli(map: &Map, field: &str) -> Option<i64> {
@@ -87,9 +81,9 @@ impl Metrics<'_> {
         if list.fields.list("items").is_empty() {
             return Err("no metrics returned from resource metrics API".into());
         }
-        let samples = maps(&list.fields, "items").filter_map(|pod| {
+        let samples = list.fields.maps("items").filter_map(|pod| {
             let containers =
-                maps(pod, "containers").filter(|each| container.is_none() || each.text("name") == container);
+                pod.maps("containers").filter(|each| container.is_none() || each.text("name") == container);
             let values: Option<Vec<i64>> = containers.map(|each| milli(each.map("usage")?, resource)).collect();
             let total = values?.into_iter().reduce(i64::saturating_add)?;
             Some((pod.map("metadata")?.text("name")?.to_owned(), sample(pod, total)))
@@ -105,7 +99,7 @@ impl Metrics<'_> {
             list = self.get("custom.metrics.k8s.io", "v1beta1", path, &query).await.or(list);
         }
         let list = list.map_err(|error| format!("unable to fetch metrics from custom metrics API: {error}"))?;
-        let samples = maps(&list.fields, "items").filter_map(|item| {
+        let samples = list.fields.maps("items").filter_map(|item| {
             let name = item.map("describedObject").and_then(|object| object.text("name")).unwrap_or("");
             Some((name.to_owned(), sample(item, milli(item, "value")?)))
         });
@@ -118,7 +112,7 @@ impl Metrics<'_> {
     pub(super) async fn external(&self, metric: &str, selector: &str) -> Result<i64, String> {
         let list = self.get("external.metrics.k8s.io", "v1beta1", &[metric], &[("labelSelector", selector)]).await;
         let list = list.map_err(|error| format!("unable to fetch metrics from external metrics API: {error}"))?;
-        let total = maps(&list.fields, "items").filter_map(|item| milli(item, "value")).reduce(i64::saturating_add);
+        let total = list.fields.maps("items").filter_map(|item| milli(item, "value")).reduce(i64::saturating_add);
         total.ok_or_else(|| "no metrics returned from external metrics API".into())
     }
 }

@@ -7,7 +7,7 @@ mod replicas;
 mod round;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use fairlead_api::selector::Labels;
 use fairlead_client::cache::Key;
@@ -15,6 +15,7 @@ use fairlead_client::clock::Clock;
 use fairlead_client::controller::{Context, Error, Next, Reconciler, Writer};
 use fairlead_client::events::{Recorder, Severity};
 use fairlead_client::typed::{Delta, Lister};
+use fairlead_sync::Mutex;
 use fairlead_typed::autoscaling_v2::HorizontalPodAutoscaler;
 use fairlead_typed::core_v1::Pod;
 
@@ -58,18 +59,12 @@ pub(crate) async fn run(context: Context, settings: Arc<Settings>) -> Result<(),
     controller.run(settings.autoscaler_workers, reconciler).await
 }
 
-impl Autoscalers {
-    fn memories(&self) -> MutexGuard<'_, HashMap<Key, Memory>> {
-        self.memories.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Reconciler for Autoscalers {
     type Key = Key;
 
     async fn reconcile(&self, key: &Key, writer: &Writer) -> Result<Next, Error> {
         let Some(autoscaler) = self.autoscalers.get(key) else {
-            self.memories().remove(key);
+            self.memories.lock().remove(key);
             return Ok(Next::Done);
         };
         let status = round::run(self, &autoscaler, writer.client()).await;

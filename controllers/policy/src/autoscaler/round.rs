@@ -60,7 +60,7 @@ impl Round<'_> {
     fn remember<T>(&self, replicas: i64, use_memory: impl FnOnce(&mut Memory) -> T) -> T {
         let uid = self.autoscaler.uid();
         let fresh = || Memory { uid: uid.to_owned(), history: plan::History::new(replicas, self.now), selector: None };
-        let mut memories = self.shared.memories();
+        let mut memories = self.shared.memories.lock();
         let memory = memories.entry(Key::of(self.autoscaler)).or_insert_with(fresh);
         if memory.uid != uid {
             *memory = fresh();
@@ -150,7 +150,8 @@ impl Round<'_> {
         let sharing: Vec<String> = neighbours
             .iter()
             .filter(|each| {
-                let selector = self.shared.memories().get(&Key::of(each)).and_then(|memory| memory.selector.clone());
+                let selector =
+                    self.shared.memories.lock().get(&Key::of(each)).and_then(|memory| memory.selector.clone());
                 selector.is_some_and(|selector| pods.iter().any(|pod| selector.matches(|key| pod.label(key))))
             })
             .map(|each| format!("{{{} {namespace}}}", each.name()))

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use fairlead_api::object::Object;
 use fairlead_typed::core_v1::ResourceQuota;
+use fairlead_typed::quota::{Amounts, add};
 use tokio::time::Instant;
 
-use super::scopes;
-use super::usage::{self, Amounts};
+use super::usage;
 
 /// How long the apiserver waits for the store. Charging is a write's last step before that, so one that was charged so long
 /// ago has been stored, or has failed.
@@ -28,7 +28,7 @@ impl Ledger {
     pub(super) fn release(&mut self, quota: &ResourceQuota, resource: &str, old: &Object, new: Option<&Object>) {
         let at = self.recounted.unwrap_or(fairlead_typed::Instant { seconds: 0, nanos: 0 });
         let usage = |object: Option<&Object>| {
-            let covered = object.filter(|object| scopes::cover(quota.spec(), resource, object));
+            let covered = object.filter(|object| usage::is_covered(quota.spec(), resource, object));
             covered.map(|object| usage::of(resource, object, at)).unwrap_or_default()
         };
         let after = usage(new);
@@ -38,7 +38,7 @@ impl Ledger {
                 && quota.spec().hard().contains_key(&name)
                 && usage::resource_of(&name) == Some(resource)
             {
-                usage::add(&mut self.released, name, freed);
+                add(&mut self.released, name, freed);
             }
         }
     }

@@ -6,7 +6,6 @@
 mod ledger;
 mod monitors;
 mod plan;
-mod scopes;
 mod usage;
 
 use std::collections::{BTreeMap, HashSet};
@@ -20,6 +19,7 @@ use fairlead_client::controller::{Context, Error, Next, Reconciler, Writer};
 use fairlead_client::rest::{self, ListOptions};
 use fairlead_client::typed::{Delta, Lister};
 use fairlead_typed::core_v1::ResourceQuota;
+use fairlead_typed::quota::add;
 
 use crate::Settings;
 use ledger::SETTLED_AFTER;
@@ -123,7 +123,7 @@ impl Reconciler for Quotas {
                 }
                 // After any other error it may have been subtracted.
                 Err(error) if error.is_conflict() => {
-                    released.into_iter().for_each(|(name, amount)| usage::add(&mut ledger.released, name, amount));
+                    released.into_iter().for_each(|(name, amount)| add(&mut ledger.released, name, amount));
                 }
                 Err(_) => {}
             });

@@ -1,7 +1,7 @@
 //! Informers for the resources that quotas limit. One runs only while a quota names its resource.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_api::object::Object;
@@ -13,12 +13,14 @@ use fairlead_client::rest::{self, Resource};
 use fairlead_client::typed::Lister;
 use fairlead_client::workqueue::Queue;
 use fairlead_errors::chain;
+use fairlead_sync::Mutex;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{PersistentVolumeClaim, Pod, ResourceQuota, Service};
+use fairlead_typed::quota::{PODS, RESOURCE_CLAIMS, SERVICES, VOLUME_CLAIMS};
 use tokio_util::sync::DropGuard;
 
 use super::ledger::Ledger;
-use super::{Task, plan, scopes, usage};
+use super::{Task, plan, usage};
 use crate::catalog::{Catalog, FOUND_FOR};
 
 /// Changes within these times share one count, which reads all objects in the namespace.
@@ -41,10 +43,6 @@ pub(super) struct Monitors {
 
 type Ledgers = Mutex<HashMap<Key, Ledger>>;
 
-fn lock(ledgers: &Ledgers) -> MutexGuard<'_, HashMap<Key, Ledger>> {
-    ledgers.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// The resource named `plural.group`, if quotas can count it.
 fn countable(discovery: &Discovery, name: &str) -> Option<Resource> {
     let mut offers = discovery.preferred().filter(|offer| offer.offers(&["create", "list", "watch", "delete"]));
@@ -58,7 +56,7 @@ fn keep_identity(object: &mut Object) {
 /// Whether an update can change what an object uses or which scopes it is in.
 fn changes_usage(resource: &str, old: &Object, new: &Object) -> bool {
     match resource {
-        usage::PODS => {
+        PODS => {
             let (old, new) = (Pod::from_ref(old), Pod::from_ref(new));
             let (before, after) = (old.spec(), new.spec());
             old.is_finished() != new.is_finished()
@@ -69,8 +67,8 @@ fn changes_usage(resource: &str, old: &Object, new: &Object) -> bool {
                     .map(|each| each.resources())
                     .eq(after.all_containers().map(|each| each.resources()))
         }
-        usage::SERVICES => Service::from_ref(old).spec() != Service::from_ref(new).spec(),
-        usage::VOLUME_CLAIMS => {
+        SERVICES => Service::from_ref(old).spec() != Service::from_ref(new).spec(),
+        VOLUME_CLAIMS => {
             let (old, new) = (PersistentVolumeClaim::from_ref(old), PersistentVolumeClaim::from_ref(new));
             old.spec() != new.spec() || old.status() != new.status()
         }
@@ -85,29 +83,27 @@ impl Monitors {
     }
 
     pub(super) fn ledger<T>(&self, quota: &Key, with: impl FnOnce(&mut Ledger) -> T) -> T {
-        with(lock(&self.ledgers).entry(quota.clone()).or_default())
+        with(self.ledgers.lock().entry(quota.clone()).or_default())
     }
 
     pub(super) fn forget(&self, quota: &Key) {
-        lock(&self.ledgers).remove(quota);
-    }
-
-    fn running(&self) -> MutexGuard<'_, HashMap<String, Monitor>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ledgers.lock().remove(quota);
     }
 
     /// The informer of a resource, started if need be; `None` if the server does not have the resource.
     pub(super) async fn informer(&self, name: &str) -> Result<Option<Informer>, rest::Error> {
-        if let Some(monitor) = self.running().get(name) {
+        if let Some(monitor) = self.running.lock().get(name) {
             return Ok(Some(monitor.informer.clone()));
         }
         let Some(resource) = self.catalog.find(|discovery| countable(discovery, name)).await? else { return Ok(None) };
-        Ok(Some(self.running().entry(name.to_owned()).or_insert_with(|| self.start(name, &resource)).informer.clone()))
+        Ok(Some(
+            self.running.lock().entry(name.to_owned()).or_insert_with(|| self.start(name, &resource)).informer.clone(),
+        ))
     }
 
     fn start(&self, name: &str, resource: &Resource) -> Monitor {
         let stop = self.context.shutdown().child_token();
-        let informer = if [usage::PODS, usage::SERVICES, usage::VOLUME_CLAIMS, usage::RESOURCE_CLAIMS].contains(&name) {
+        let informer = if [PODS, SERVICES, VOLUME_CLAIMS, RESOURCE_CLAIMS].contains(&name) {
             self.context.untyped_informer(resource)
         } else {
             let options = InformerOptions { trim: keep_identity, ..InformerOptions::default() };
@@ -128,10 +124,10 @@ impl Monitors {
                 };
                 for quota in quotas.within(delta.object().namespace()) {
                     if plan::resources(&quota).contains(name.as_str()) {
-                        let released = released.filter(|(old, _)| scopes::cover(quota.spec(), &name, old));
+                        let released = released.filter(|(old, _)| usage::is_covered(quota.spec(), &name, old));
                         let task = Task { quota: Key::of(&quota), may_lower: released.is_some() };
                         if let Some((old, new)) = released {
-                            lock(&ledgers).entry(task.quota.clone()).or_default().release(&quota, &name, old, new);
+                            ledgers.lock().entry(task.quota.clone()).or_default().release(&quota, &name, old, new);
                         }
                         Trigger::scope(delta.trigger(), || queue.add_after(task, delay));
                     }
@@ -147,7 +143,7 @@ impl Monitors {
             tokio::time::sleep(FOUND_FOR).await;
             self.stop_unneeded();
             // The core group does not change.
-            if !self.running().keys().any(|name| name.contains('.')) {
+            if !self.running.lock().keys().any(|name| name.contains('.')) {
                 continue;
             }
             match self.catalog.discovery(FOUND_FOR).await {
@@ -159,14 +155,14 @@ impl Monitors {
 
     fn stop_unneeded(&self) {
         // The quotas are read under the lock, or a worker could take an informer for a newer quota just before it is stopped.
-        let mut running = self.running();
+        let mut running = self.running.lock();
         let quotas = self.quotas.list();
         let needed: HashSet<&str> = quotas.iter().flat_map(|quota| plan::resources(quota)).collect();
         running.retain(|name, _| needed.contains(name.as_str()));
     }
 
     fn stop_unserved(&self, discovery: &Discovery) {
-        let mut running = self.running();
+        let mut running = self.running.lock();
         let unserved = running.extract_if(|_, monitor| {
             let resource = monitor.informer.api().resource();
             discovery.offers.iter().all(|offer| offer.resource != *resource)
@@ -193,15 +189,15 @@ mod tests {
         let context = Context::new(cluster.client(), tokio_util::sync::CancellationToken::new());
         let mut controller = context.controller::<Task>("quota", "quota").unwrap();
         let monitors = Arc::new(Monitors::new(context.clone(), controller.lister(), controller.queue().clone()));
-        monitors.informer(usage::PODS).await.unwrap().unwrap();
+        monitors.informer(PODS).await.unwrap().unwrap();
 
-        let (running, shared) = (monitors.running(), Arc::clone(&monitors));
+        let (running, shared) = (monitors.running.lock(), Arc::clone(&monitors));
         let pruning = std::thread::spawn(move || shared.stop_unneeded());
         std::thread::sleep(Duration::from_millis(100));
         cluster.create(parse::<ResourceQuota>("{metadata: {name: q}, spec: {hard: {pods: 1}}}"));
         cluster.advance(1).await;
         drop(running);
         pruning.join().unwrap();
-        assert!(monitors.running().contains_key(usage::PODS));
+        assert!(monitors.running.lock().contains_key(PODS));
     }
 }

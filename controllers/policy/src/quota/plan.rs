@@ -6,9 +6,9 @@ use std::sync::Arc;
 use fairlead_api::object::Object;
 use fairlead_typed::Instant;
 use fairlead_typed::core_v1::{ResourceQuota, ResourceQuotaStatus};
+use fairlead_typed::quota::{Amounts, add, count};
 
-use super::scopes;
-use super::usage::{self, Amounts};
+use super::usage;
 
 /// The resources that a quota limits.
 pub(super) fn resources(quota: &ResourceQuota) -> BTreeSet<&str> {
@@ -27,17 +27,17 @@ pub(super) fn status(
     let (hard, old) = (quota.spec().hard(), quota.status());
     let mut counted = Amounts::new();
     for (resource, objects) in objects {
-        for object in objects.iter().filter(|object| scopes::cover(quota.spec(), resource, object)) {
+        for object in objects.iter().filter(|object| usage::is_covered(quota.spec(), resource, object)) {
             for (name, amount) in usage::of(resource, object, now) {
                 if hard.contains_key(&name) && usage::resource_of(&name) == Some(*resource) {
-                    usage::add(&mut counted, name, amount);
+                    add(&mut counted, name, amount);
                 }
             }
         }
     }
     let used = hard.iter().filter_map(|(name, _)| {
         let is_known = usage::resource_of(name).is_some_and(|resource| objects.contains_key(resource));
-        let new = is_known.then(|| counted.get(name).cloned().unwrap_or_else(|| usage::count(0)));
+        let new = is_known.then(|| counted.get(name).cloned().unwrap_or_else(|| count(0)));
         let old = old.used().get(name);
         let left = old.as_ref().zip(released).map(|(old, all)| all.get(name).map_or(old.clone(), |it| old.minus(it)));
         let used = new.map(|new| left.filter(|left| *left > new).unwrap_or(new));

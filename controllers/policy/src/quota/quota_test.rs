@@ -6,8 +6,7 @@ use fairlead_api::status::Status;
 use fairlead_harness::{Cluster, Running, crash_after_every_write, parse};
 use fairlead_typed::apps_v1::ControllerRevision;
 use fairlead_typed::core_v1::{ConfigMap, Pod, ResourceQuota};
-
-use super::usage::count;
+use fairlead_typed::quota::count;
 
 async fn start(cluster: &Cluster, spec: &str) -> Running {
     cluster.create(parse::<ResourceQuota>(&format!("{{metadata: {{name: q}}, spec: {{{spec}}}}}")));

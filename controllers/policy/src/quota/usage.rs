@@ -1,26 +1,15 @@
 //! What objects use, under the names that quotas give it. This must agree with the `ResourceQuota` admission plugin.
 
-use std::collections::BTreeMap;
-
 use fairlead_api::object::Object;
-use fairlead_api::quantity::Format;
-use fairlead_typed::core_v1::{PersistentVolumeClaim, Pod, Service};
+use fairlead_typed::core_v1::{PersistentVolumeClaim, Pod, ResourceQuotaSpec, Service};
+use fairlead_typed::quota::{
+    Amounts, DEVICE_CLASS, PODS, RESOURCE_CLAIMS, SERVICES, STORAGE_CLASS, VOLUME_CLAIMS, count, is_in,
+    of_resource_claim, of_service, of_volume_claim, scopes,
+};
 use fairlead_typed::resource_v1::ResourceClaim;
-use fairlead_typed::{Instant, InstantExt as _, Kind as _, Quantity};
-
-pub(super) type Amounts = BTreeMap<String, Quantity>;
-
-pub(super) const PODS: &str = "pods";
-pub(super) const SERVICES: &str = "services";
-pub(super) const VOLUME_CLAIMS: &str = "persistentvolumeclaims";
-pub(super) const RESOURCE_CLAIMS: &str = "resourceclaims.resource.k8s.io";
+use fairlead_typed::{Instant, InstantExt as _, Kind as _};
 
 const COMPUTE: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
-const STORAGE_CLASS: &str = ".storageclass.storage.k8s.io/";
-const DEVICE_CLASS: &str = ".deviceclass.resource.k8s.io/devices";
-/// What a request for all devices of a class is charged.
-const ALL_DEVICES: i64 = 32;
-
 /// The resource, as `plural.group`, whose objects a quota name is about.
 pub(super) fn resource_of(name: &str) -> Option<&str> {
     if let Some(resource) = name.strip_prefix("count/") {
@@ -47,15 +36,6 @@ fn is_huge_page(name: &str) -> bool {
 
 fn is_extended(name: &str) -> bool {
     name.contains('/') && !name.contains("kubernetes.io/")
-}
-
-pub(super) fn count(number: i64) -> Quantity {
-    Quantity::from_i64(number, Format::DecimalSi)
-}
-
-pub(super) fn add(total: &mut Amounts, name: String, amount: Quantity) {
-    let sum = total.get(&name).filter(|sum| !sum.is_zero()).map(|sum| sum.plus(&amount));
-    total.insert(name, sum.unwrap_or(amount));
 }
 
 pub(super) fn of(resource: &str, object: &Object, now: Instant) -> Amounts {
@@ -87,57 +67,7 @@ fn of_pod(pod: &Pod, now: Instant) -> Amounts {
     used
 }
 
-fn of_service(service: &Service) -> Amounts {
-    let spec = service.spec();
-    let is_balanced = spec.type_() == "LoadBalancer";
-    let node_ports = spec.ports().iter().filter(|port| {
-        spec.type_() == "NodePort"
-            || (is_balanced && (spec.allocate_load_balancer_node_ports() != Some(false) || port.node_port() != 0))
-    });
-    let counts = [
-        (SERVICES, 1),
-        ("services.nodeports", node_ports.count() as i64),
-        ("services.loadbalancers", is_balanced.into()),
-    ];
-    counts.into_iter().map(|(name, number)| (name.to_owned(), count(number))).collect()
-}
-
-fn of_volume_claim(claim: &PersistentVolumeClaim) -> Amounts {
-    let mut used = Amounts::from([(VOLUME_CLAIMS.to_owned(), count(1))]);
-    if let Some(requested) = claim.spec().resources().requests().get("storage") {
-        let size =
-            claim.status().allocated_resources().get("storage").filter(|size| *size > requested).unwrap_or(requested);
-        let is_whole = size.milli_value() % 1000 == 0;
-        used.insert(
-            "requests.storage".into(),
-            if is_whole { size } else { Quantity::from_i64(size.value(), size.format()) },
-        );
-    }
-    let class = claim.annotation("volume.beta.kubernetes.io/storage-class").or(claim.spec().storage_class_name());
-    if let Some(class) = class.filter(|class| !class.is_empty()) {
-        let by_class = used.clone().into_iter().map(|(name, amount)| (format!("{class}{STORAGE_CLASS}{name}"), amount));
-        used.extend(by_class);
-    }
-    used
-}
-
-fn of_resource_claim(claim: &ResourceClaim) -> Amounts {
-    let mut used = Amounts::new();
-    for request in claim.spec().devices().requests() {
-        let exact = request.exactly().map(|each| (each.device_class_name(), each.allocation_mode(), each.count()));
-        let alternatives = request
-            .first_available()
-            .iter()
-            .map(|each| (each.device_class_name(), each.allocation_mode(), each.count()));
-        // Only one alternative is allocated, so each class is charged for its largest.
-        let mut largest = BTreeMap::<&str, i64>::new();
-        for (class, mode, number) in exact.into_iter().chain(alternatives) {
-            let most = largest.entry(class).or_default();
-            *most = (*most).max(if mode == "All" { ALL_DEVICES } else { number.max(1) });
-        }
-        for (class, number) in largest {
-            add(&mut used, format!("{class}{DEVICE_CLASS}"), count(number));
-        }
-    }
-    used
+/// Whether an object is in all of a quota's scopes.
+pub(super) fn is_covered(spec: &ResourceQuotaSpec, resource: &str, object: &Object) -> bool {
+    scopes(spec).all(|scope| is_in(scope, resource, object, |pod| pod.spec().qos_class()))
 }

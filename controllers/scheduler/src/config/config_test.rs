@@ -2,7 +2,9 @@
 
 use std::ffi::OsString;
 
-use super::{Config, FlagError, Request, parse};
+use fairlead_component::flags::FlagError;
+
+use super::{Config, Request, parse};
 use crate::plugin::Point;
 use crate::profile;
 use crate::scheduler_test::configured;
@@ -24,8 +26,11 @@ fn kubeadms_command_line_works_and_idle_flags_get_a_notice() {
         "--authentication-kubeconfig=/etc/kubernetes/scheduler.conf --authorization-kubeconfig=/etc/kubernetes/scheduler.conf \
          --bind-address=127.0.0.1 --kubeconfig=/etc/kubernetes/scheduler.conf --leader-elect=true",
     );
-    assert_eq!((config.serving.address.to_string(), config.serving.port, notices), ("127.0.0.1".into(), 10259, vec![]));
-    assert_eq!(config.kubeconfig, Some("/etc/kubernetes/scheduler.conf".into()));
+    assert_eq!(
+        (config.common.serving.address.to_string(), config.common.serving.port, notices),
+        ("127.0.0.1".into(), 10259, vec![])
+    );
+    assert_eq!(config.common.kubeconfig, Some("/etc/kubernetes/scheduler.conf".into()));
     assert_eq!(serve("--profiling -v2").1, ["--profiling has no effect in this version"]);
     assert_eq!(read("--nonsense=1").unwrap_err().to_string(), "unknown flag: --nonsense");
     assert_eq!(read("--config").unwrap_err().to_string(), "flag needs an argument: --config");
@@ -39,14 +44,14 @@ fn election_flags_override_the_file_and_a_written_file_reads_back() {
     std::fs::write(&file, text).unwrap();
     let line = format!("--leader-elect=false --kube-api-qps=9 --config {}", file.path().display());
     let (config, notices) = serve(&line);
-    let election = &config.leader_election;
+    let election = &config.common.leader_election;
     assert_eq!(
         (election.enabled, election.retry_period.as_millis(), config.kube_api_rate, notices.len()),
         (false, 1500, 7.0, 1)
     );
     let Ok(Request::WriteConfig(_, written)) = read(&format!("{line} --write-config-to=out")) else { panic!() };
     let again = Config::from_yaml(&written).unwrap();
-    assert_eq!((&again.leader_election, again.kubeconfig), (election, Some("/a".into())));
+    assert_eq!((&again.common.leader_election, again.common.kubeconfig), (election, Some("/a".into())));
 }
 
 #[test]

@@ -127,8 +127,8 @@ impl File {
     pub(super) fn into_config(self) -> Result<Config, String> {
         let mut config = Config::default();
         let (connection, from, election) =
-            (&self.client_connection, &self.leader_election, &mut config.leader_election);
-        config.kubeconfig = flags::path(&connection.kubeconfig);
+            (&self.client_connection, &self.leader_election, &mut config.common.leader_election);
+        config.common.kubeconfig = flags::path(&connection.kubeconfig);
         if connection.qps != 0.0 {
             config.kube_api_rate = connection.qps;
         }
@@ -198,12 +198,17 @@ impl File {
     /// The effective settings as YAML. Profiles are written as they were given.
     pub(super) fn yaml(config: &Config) -> Vec<u8> {
         let (election, seconds) =
-            (&config.leader_election, |duration: Duration| format!("{}s", duration.as_secs_f64()));
+            (&config.common.leader_election, |duration: Duration| format!("{}s", duration.as_secs_f64()));
         let file = File {
             api_version: API_VERSION.to_owned(),
             kind: KIND.to_owned(),
             client_connection: Connection {
-                kubeconfig: config.kubeconfig.as_ref().map(|path| path.display().to_string()).unwrap_or_default(),
+                kubeconfig: config
+                    .common
+                    .kubeconfig
+                    .as_ref()
+                    .map(|path| path.display().to_string())
+                    .unwrap_or_default(),
                 qps: config.kube_api_rate,
                 burst: config.kube_api_burst,
                 ..Connection::default()

@@ -5,7 +5,7 @@ use std::io::Read as _;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
-use fairlead_component::flags::{self, Common, Flag, FlagError, duration, parsed, path, without_effect};
+use fairlead_component::flags::{self, Flag, FlagError, duration, has, parsed, path, without_effect};
 
 use super::Config;
 use super::file::File;
@@ -30,10 +30,6 @@ http2-max-streams-per-connection kube-api-burst kube-api-qps kubeconfig leader-e
 leader-elect-renew-deadline leader-elect-resource-lock leader-elect-resource-name leader-elect-resource-namespace
 leader-elect-retry-period logging-format master pod-max-in-unschedulable-pods-duration secure-port tls-cert-file
 tls-cipher-suites tls-curve-preferences tls-min-version tls-private-key-file tls-sni-cert-key v write-config-to";
-
-fn has(list: &str, name: &str) -> bool {
-    list.split_ascii_whitespace().any(|each| each == name)
-}
 
 /// What the command line asks for.
 #[derive(Debug)]
@@ -99,8 +95,8 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Request, FlagE
     }
     let file = all.iter().rfind(|flag| flag.name == "config").filter(|flag| !flag.value.is_empty());
     let mut config = file.map(load).transpose()?.unwrap_or_default();
-    let mut common = Common::new(config.leader_election.clone(), config.serving.clone());
     let (mut notices, mut write_to) = (Vec::from_iter(config.scheduling.notices()), None);
+    let file_has_kubeconfig = config.common.kubeconfig.is_some();
     for flag in &all {
         let (name, value, invalid) = (flag.name.as_str(), flag.value.as_str(), |why| flag.invalid(why));
         let overridden = || format!("--{name} has no effect: the file of --config takes precedence");
@@ -108,21 +104,18 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Request, FlagE
             "config" => {}
             "write-config-to" => write_to = path(value),
             "kube-api-qps" | "kube-api-burst" if file.is_some() => notices.push(overridden()),
-            "kubeconfig" if config.kubeconfig.is_some() => notices.push(overridden()),
+            "kubeconfig" if file_has_kubeconfig => notices.push(overridden()),
             "kube-api-qps" => config.kube_api_rate = parsed(value).map_err(invalid)?,
             "kube-api-burst" => config.kube_api_burst = parsed(value).map_err(invalid)?,
             "pod-max-in-unschedulable-pods-duration" => {
                 config.unschedulable_time_max = duration(value).map_err(invalid)?
             }
             _ if has(IDLE_SWITCHES, name) || has(IDLE_VALUES, name) => notices.push(without_effect(name)),
-            _ if common.set(flag)? => {}
+            _ if config.common.set(flag)? => {}
             _ => return Err(FlagError::Unknown(name.to_owned())),
         }
     }
-    notices.extend(common.finish());
-    let Common { kubeconfig, master, verbosity, logs_json, leader_election, serving, limits, .. } = common;
-    let kubeconfig = kubeconfig.or(config.kubeconfig.take());
-    let config = Config { kubeconfig, master, verbosity, logs_json, leader_election, serving, limits, ..config };
+    notices.extend(config.common.finish());
     Ok(match write_to {
         Some(path) => Request::WriteConfig(path, File::yaml(&config)),
         None => Request::Serve(Box::new(config), notices),

@@ -7,12 +7,12 @@ mod flags;
 mod config_test;
 
 use std::fmt;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use fairlead_component::flags::FlagError;
-pub use fairlead_component::{LeaderElection, ListenerLimits, Serving};
+use fairlead_component::flags::Common;
+use fairlead_component::{LeaderElection, Serving};
+
 pub use flags::{Request, parse, usage};
 
 use crate::plugin::Plugin;
@@ -38,24 +38,12 @@ impl fmt::Debug for Registration {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Config {
-    /// The kubeconfig with the API server; without it and `master`, the pod's own credentials.
-    pub kubeconfig: Option<PathBuf>,
-    /// The API server's URL, whatever the kubeconfig says.
-    pub master: Option<String>,
+    /// The API server, the election, the port and logging.
+    pub common: Common,
     /// Requests a second, on average; no limit unless it is positive. Default 50.
     pub kube_api_rate: f32,
     /// Requests at once. Default 100.
     pub kube_api_burst: u32,
-    /// The log level; 4 and more include debug messages. Default 0.
-    pub verbosity: u32,
-    /// Whether logs are JSON. Default no.
-    pub logs_json: bool,
-    /// How one of several replicas is chosen.
-    pub leader_election: LeaderElection,
-    /// Where health and metrics are served.
-    pub serving: Serving,
-    /// Restrictions on that port's protocols.
-    pub limits: ListenerLimits,
     /// How long an unschedulable pod waits without a relevant event. Default 5 minutes.
     pub unschedulable_time_max: Duration,
     pub(crate) scheduling: File,
@@ -65,15 +53,9 @@ pub struct Config {
 impl Default for Config {
     fn default() -> Config {
         Config {
-            kubeconfig: None,
-            master: None,
+            common: Common::new(LeaderElection::named("kube-scheduler"), Serving::on(10259)),
             kube_api_rate: 50.0,
             kube_api_burst: 100,
-            verbosity: 0,
-            logs_json: false,
-            leader_election: LeaderElection::named("kube-scheduler"),
-            serving: Serving::on(10259),
-            limits: ListenerLimits::default(),
             unschedulable_time_max: Duration::from_secs(300),
             scheduling: File::default().with_default_profile(),
             plugins: Vec::new(),

@@ -3,13 +3,14 @@
 //! Every write follows a live read and carries its resource version, so a volume is never taken from another claim.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use fairlead_client::rest::Client;
 use fairlead_client::typed::Api;
 use fairlead_errors::chain;
+use fairlead_sync::Mutex;
 use fairlead_typed::core_v1::{PersistentVolume, PersistentVolumeClaim};
 use fairlead_typed::{Kind as _, ResourceKind};
 use serde::Deserialize;
@@ -26,7 +27,7 @@ pub(crate) struct Reservations(Arc<Mutex<BTreeMap<Box<str>, Vec<Choice>>>>);
 
 impl Reservations {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Box<str>, Vec<Choice>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::cache::Key;
@@ -15,6 +15,7 @@ use fairlead_client::events::{Recorder, Severity};
 use fairlead_client::rest::{ListOptions, Selection};
 use fairlead_client::typed::{Api, Cached, Delta, Index, Lister};
 use fairlead_client::workqueue::Queue;
+use fairlead_sync::Mutex;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{AttachedVolume, Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use fairlead_typed::storage_v1::{CSIDriver, VolumeAttachment};
@@ -222,7 +223,7 @@ impl AttachDetach {
         nodes.extend(demand.keys().cloned());
         let attachment_on = |node: &str| self.caches.attachments.named("", &plan::attachment_name(unique_name, node));
         let mut holder = nodes.iter().find(|node| attachment_on(node).is_some());
-        let awaited = || self.awaited.lock().unwrap_or_else(PoisonError::into_inner);
+        let awaited = || self.awaited.lock();
         let earlier = awaited().get(unique_name).cloned().unwrap_or_default();
         let (mut waiting, mut result) = (HashMap::new(), Ok(Next::Done));
         for name in &nodes {

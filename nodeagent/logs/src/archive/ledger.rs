@@ -5,14 +5,15 @@
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use fairlead_sync::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::{Source, Stream};
 use crate::destination::Filter;
 use crate::report::{Progress, Reason};
-use crate::{SECOND, files, lock, now};
+use crate::{SECOND, files, now};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Saved {
@@ -131,39 +132,39 @@ impl Ledger {
 
     /// Hands the ledger to a new shipper. Returns its epoch.
     pub(crate) fn begin(&self, name: &str, filter: Filter) -> u64 {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         (state.saved.name, state.saved.filter, state.is_dirty) = (name.to_owned(), filter, true);
         state.epoch += 1;
         state.epoch
     }
 
     pub(super) fn wants(&self, source: Source) -> bool {
-        lock(&self.state).saved.filter.sources.contains(&source)
+        self.state.lock().saved.filter.sources.contains(&source)
     }
 
     pub(super) fn sent(&self) -> u64 {
-        lock(&self.state).saved.sent
+        self.state.lock().saved.sent
     }
 
     /// The first line of the stream that waits for this destination.
     pub(crate) fn first_unsent(&self, stream: &Stream) -> Option<u64> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         Some(state.cursor(stream))
             .filter(|cursor| *cursor < stream.end() && state.saved.filter.selects(&stream.metadata))
     }
 
     /// The lines before `end` that are not settled, in order.
     pub(crate) fn unsent(&self, stream: &Stream, end: u64) -> Vec<Range<u64>> {
-        lock(&self.state).unsent(stream, end).collect()
+        self.state.lock().unsent(stream, end).collect()
     }
 
     pub(crate) fn set_oldest_time(&self, time: Option<i64>) {
-        lock(&self.state).oldest_time = time;
+        self.state.lock().oldest_time = time;
     }
 
     /// Takes the lines of records, in order.
     pub(crate) fn settle(&self, epoch: u64, stream: &Stream, records: &[(Range<u64>, Fate)]) {
-        let state = &mut *lock(&self.state);
+        let state = &mut *self.state.lock();
         if state.epoch != epoch {
             return;
         }
@@ -191,7 +192,7 @@ impl Ledger {
 
     /// Counts the unsent lines before `number` as dropped.
     pub(crate) fn skip(&self, stream: &Stream, number: u64, reason: Reason) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let is_unknown = stream.metadata.source.is_none();
         if state.cursor(stream) < number && (is_unknown || state.saved.filter.selects(&stream.metadata)) {
             let lines = state.mark(stream, 0..number);
@@ -202,14 +203,14 @@ impl Ledger {
 
     /// Counts lines that never reached the archive.
     pub(super) fn miss(&self, stream: &Stream, lines: u64) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.saved.filter.selects(&stream.metadata) {
             state.add_dropped(Reason::NotCollected, lines);
         }
     }
 
     pub(super) fn forget(&self, stream: &Stream) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.saved.cursors.remove(&stream.id);
         state.saved.restarts.remove(&stream.id);
         state.ahead.remove(&stream.id);
@@ -217,7 +218,7 @@ impl Ledger {
 
     /// The destination's name and progress.
     pub(crate) fn progress(&self, streams: &[Arc<Stream>]) -> (String, Progress) {
-        let (mut notes, state) = (lock(&self.notes).clone(), lock(&self.state));
+        let (mut notes, state) = (self.notes.lock().clone(), self.state.lock());
         let selected = streams.iter().filter(|stream| state.saved.filter.selects(&stream.metadata));
         let pending_lines = selected.clone().map(|stream| state.count_unsent(stream, stream.end())).sum();
         if notes.error.is_empty()
@@ -241,20 +242,20 @@ impl Ledger {
     }
 
     pub(super) fn save(&self) {
-        let _writing = lock(&self.writing);
+        let _writing = self.writing.lock();
         let saved = {
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             (std::mem::take(&mut state.is_dirty) && !state.is_deleted).then(|| state.saved.clone())
         };
         if let Some(Err(error)) = saved.map(|saved| files::save(&self.path, &saved)) {
-            lock(&self.state).is_dirty = true;
+            self.state.lock().is_dirty = true;
             tracing::warn!(path = %self.path.display(), %error, "cannot save a log destination's position");
         }
     }
 
     pub(super) fn delete(&self) {
-        let _writing = lock(&self.writing);
-        lock(&self.state).is_deleted = true;
+        let _writing = self.writing.lock();
+        self.state.lock().is_deleted = true;
         if let Err(error) = files::if_present(std::fs::remove_file(&self.path)) {
             tracing::warn!(path = %self.path.display(), %error, "cannot delete a log destination's position");
         }

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use fairlead_sync::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::{Metadata, Source, Stream};
-use crate::{SECOND, files, lock, now};
+use crate::{SECOND, files, now};
 
 /// Beyond it, only the namespace of the oldest is remembered.
 const LOGS_MAX: usize = 256;
@@ -70,7 +71,7 @@ impl Losses {
     /// Without a file, as after 0.3.0, a stream whose first lines are gone has lost them, unless they may have expired.
     pub(super) fn infer(&self, streams: &[Arc<Stream>], expired: i64) {
         for stream in streams.iter().filter(|stream| stream.start() > 0 && !self.path.exists()) {
-            let until = lock(&stream.state).segments.oldest().unwrap_or_else(now);
+            let until = stream.state.lock().segments.oldest().unwrap_or_else(now);
             if stream.metadata.created.saturating_mul(SECOND).max(until - EXPIRY_SLACK) > expired {
                 self.add(stream, Cause::Deleted, until);
             }
@@ -78,7 +79,7 @@ impl Losses {
     }
 
     pub(super) fn add(&self, stream: &Stream, cause: Cause, until: i64) {
-        let record = &mut *lock(&self.record);
+        let record = &mut *self.record.lock();
         match stream.metadata.source {
             Some(Source::Pods) => {
                 let earlier = record.logs.extract_if(.., |it| it.stream == stream.id && it.cause == cause).next();
@@ -102,24 +103,24 @@ impl Losses {
     }
 
     pub(crate) fn matching(&self, matches: &dyn Fn(&Loss) -> bool) -> Vec<Loss> {
-        lock(&self.record).logs.iter().filter(|loss| matches(loss)).cloned().collect()
+        self.record.lock().logs.iter().filter(|loss| matches(loss)).cloned().collect()
     }
 
     /// Until when lines of any of the namespace's pods may be missing.
     pub(crate) fn of_unknown_pods(&self, namespace: &str) -> Option<i64> {
-        let record = lock(&self.record);
+        let record = self.record.lock();
         record.namespaces.get(namespace).copied().max(record.anywhere)
     }
 
     pub(super) fn expire(&self, before: i64) {
-        let mut record = lock(&self.record);
+        let mut record = self.record.lock();
         record.logs.retain(|loss| loss.until >= before);
         record.namespaces.retain(|_, until| *until >= before);
         record.anywhere.take_if(|until| *until < before);
     }
 
     pub(super) fn save(&self) {
-        let mut record = lock(&self.record);
+        let mut record = self.record.lock();
         if record.is_dirty {
             match files::save(&self.path, &*record) {
                 Ok(()) => record.is_dirty = false,

@@ -17,10 +17,11 @@ mod tail;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use fairlead_sync::Mutex;
 use fairlead_typed::core_v1::Pod;
 use tokio::sync::{Notify, watch};
 
@@ -33,7 +34,7 @@ pub(crate) use stream::Stream;
 
 use crate::report::{Counters, Reason};
 use crate::worker::Worker;
-use crate::{blocking, files, lock};
+use crate::{blocking, files};
 
 const POLL_PERIOD: Duration = Duration::from_secs(1);
 /// The period of ageing, and of polling while nothing is collected.
@@ -181,7 +182,7 @@ impl Archive {
     }
 
     fn stream_of(&self, log: &Path, metadata: &dyn Fn() -> Metadata) -> Arc<Stream> {
-        let mut index = lock(&self.index);
+        let mut index = self.index.lock();
         if let Some(stream) = index.open.get(log) {
             return stream.clone();
         }
@@ -219,7 +220,7 @@ impl Archive {
                 self.ledgers().iter().for_each(|ledger| ledger.miss(&stream, lines));
             }
         }
-        lock(&self.index).open.retain(|_, stream| !stream.is_closed());
+        self.index.lock().open.retain(|_, stream| !stream.is_closed());
         self.wake.notify_one();
     }
 
@@ -234,7 +235,7 @@ impl Archive {
         let (_flush, collector) = (FlushOnDrop(&self), Worker::default());
         let (mut next_upkeep, mut next_save, mut lines_before) = (Instant::now(), Instant::now(), 0);
         loop {
-            let (now, count) = (Instant::now(), lock(&self.index).by_id.len());
+            let (now, count) = (Instant::now(), self.index.lock().by_id.len());
             let (needs_upkeep, needs_save) = (now >= next_upkeep, now >= next_save);
             if needs_upkeep {
                 next_upkeep = now + UPKEEP_PERIOD;
@@ -246,7 +247,7 @@ impl Archive {
             if needs_save {
                 next_save = now + Duration::from_secs((1 + count / STREAMS_PER_SAVE_SECOND) as u64);
             }
-            let (archive, has_ledgers) = (self.clone(), !lock(&self.ledgers).is_empty());
+            let (archive, has_ledgers) = (self.clone(), !self.ledgers.lock().is_empty());
             let pass = move || {
                 if needs_upkeep {
                     archive.upkeep();
@@ -259,7 +260,7 @@ impl Archive {
             if count == 0 && !has_ledgers {
                 self.wake.notified().await;
             } else if !collector.run(pass).await {
-                let is_idle = !has_ledgers && lock(&self.index).open.is_empty();
+                let is_idle = !has_ledgers && self.index.lock().open.is_empty();
                 drop(
                     tokio::time::timeout(if is_idle { UPKEEP_PERIOD } else { POLL_PERIOD }, self.wake.notified()).await,
                 );
@@ -336,15 +337,15 @@ impl Archive {
 
     /// In the order of their IDs.
     pub(crate) fn streams(&self) -> Vec<Arc<Stream>> {
-        lock(&self.index).by_id.values().cloned().collect()
+        self.index.lock().by_id.values().cloned().collect()
     }
 
     fn open_streams(&self) -> Vec<Arc<Stream>> {
-        lock(&self.index).open.values().cloned().collect()
+        self.index.lock().open.values().cloned().collect()
     }
 
     pub(crate) fn ledgers(&self) -> Vec<Arc<Ledger>> {
-        lock(&self.ledgers).values().cloned().collect()
+        self.ledgers.lock().values().cloned().collect()
     }
 
     pub(crate) fn save_ledgers(&self) {
@@ -354,14 +355,14 @@ impl Archive {
 
     pub(crate) fn ledger(&self, uid: &str) -> Arc<Ledger> {
         let new = || Arc::new(Ledger::open(self.settings.directory.join("destinations").join(uid), &[]));
-        let ledger = lock(&self.ledgers).entry(uid.to_owned()).or_insert_with(new).clone();
+        let ledger = self.ledgers.lock().entry(uid.to_owned()).or_insert_with(new).clone();
         self.wake.notify_one();
         ledger
     }
 
     /// Deletes the ledgers of destinations that no longer exist.
     pub(crate) fn retain_ledgers(&self, exists: &dyn Fn(&str) -> bool) {
-        let gone: Vec<_> = lock(&self.ledgers).extract_if(.., |uid, _| !exists(uid)).collect();
+        let gone: Vec<_> = self.ledgers.lock().extract_if(.., |uid, _| !exists(uid)).collect();
         gone.iter().for_each(|(_, ledger)| ledger.delete());
     }
 }

@@ -3,13 +3,11 @@
 //! The allocator keeps freed pages for seconds, and by size, so allocating them for each block makes the process grow during a flood.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::Mutex;
 
 use fairlead_log_format::block::{Decoder, Encoder};
 use fairlead_log_format::lines::Lines;
 use fairlead_log_format::records::FEED_BYTES;
-
-use crate::lock;
+use fairlead_sync::Mutex;
 
 /// Further values that come back are dropped.
 const SPARES_MAX: usize = 2;
@@ -24,10 +22,10 @@ pub(super) static DECODERS: Pool<Decoder> = Pool::new(Decoder::default, |_| {});
 
 /// Frees all that is not in use.
 pub(super) fn release() {
-    lock(&BYTES.spares).clear();
-    lock(&LINES.spares).clear();
-    lock(&ENCODERS.spares).clear();
-    lock(&DECODERS.spares).clear();
+    BYTES.spares.lock().clear();
+    LINES.spares.lock().clear();
+    ENCODERS.spares.lock().clear();
+    DECODERS.spares.lock().clear();
 }
 
 #[derive(Debug)]
@@ -43,7 +41,7 @@ impl<T> Pool<T> {
     }
 
     pub(super) fn take(&'static self) -> Pooled<T> {
-        let spare = lock(&self.spares).pop();
+        let spare = self.spares.lock().pop();
         Pooled { value: Some(spare.unwrap_or_else(self.create)), pool: self }
     }
 }
@@ -78,7 +76,7 @@ impl<T> DerefMut for Pooled<T> {
 
 impl<T> Drop for Pooled<T> {
     fn drop(&mut self) {
-        let mut spares = lock(&self.pool.spares);
+        let mut spares = self.pool.spares.lock();
         if let Some(mut value) = self.value.take().filter(|_| spares.len() < SPARES_MAX) {
             (self.pool.reset)(&mut value);
             spares.push(value);

@@ -4,7 +4,6 @@ use std::collections::{BinaryHeap, VecDeque};
 use std::sync::Arc;
 
 use super::{Archive, Stream};
-use crate::lock;
 use crate::report::Reason;
 
 /// What a file system lacks.
@@ -29,12 +28,12 @@ impl Archive {
     ///
     /// Unsent lines go only if they take at least `unsent_min`, in the unit of the shortage.
     pub fn reclaim(&self, shortage: Shortage, unsent_min: u64) -> bool {
-        let (_deleting, streams, ledgers) = (lock(&self.deleting), self.streams(), self.ledgers());
+        let (_deleting, streams, ledgers) = (self.deleting.lock(), self.streams(), self.ledgers());
         let (Shortage::Bytes(needed) | Shortage::Inodes(needed)) = shortage;
         let split = |stream: &Arc<Stream>| {
             let first_unsent = ledgers.iter().filter_map(|ledger| ledger.first_unsent(stream)).min();
             let (mut sent, mut unsent) = (Gains::new(), Gains::new());
-            for (end, bytes) in lock(&stream.state).segments.extents() {
+            for (end, bytes) in stream.state.lock().segments.extents() {
                 let gains = if first_unsent.is_none_or(|first| end <= first) { &mut sent } else { &mut unsent };
                 gains.push_back(if matches!(shortage, Shortage::Bytes(_)) { bytes } else { 1 });
             }

@@ -7,18 +7,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
 use super::{Archive, Cause, Stream};
+use crate::files;
 use crate::report::Reason;
-use crate::{files, lock};
 
 /// Beyond it, the namespace with the most closed streams loses its oldest.
 const STREAMS_MAX: usize = 5000;
 
 fn oldest(stream: &Stream) -> Option<i64> {
-    lock(&stream.state).segments.oldest()
+    stream.state.lock().segments.oldest()
 }
 
 fn size(stream: &Stream) -> u64 {
-    lock(&stream.state).segments.bytes()
+    stream.state.lock().segments.bytes()
 }
 
 impl Archive {
@@ -56,7 +56,7 @@ impl Archive {
 
     /// Returns whether anything was deleted.
     pub(super) fn shrink_to(&self, limit: &dyn Fn(u64) -> u64, reason: Reason) -> bool {
-        let (_deleting, streams) = (lock(&self.deleting), self.streams());
+        let (_deleting, streams) = (self.deleting.lock(), self.streams());
         let before: u64 = streams.iter().map(|stream| size(stream)).sum();
         let limit = limit(before);
         if before <= limit {
@@ -89,7 +89,7 @@ impl Archive {
 
     /// Applies the limits on age and on streams, and removes closed streams that have no lines left.
     pub(super) fn expire(&self) {
-        let _deleting = lock(&self.deleting);
+        let _deleting = self.deleting.lock();
         let expired = self.settings.expired();
         self.counters.losses.expire(expired);
         let mut closed = HashMap::<String, Vec<Arc<Stream>>>::new();
@@ -105,7 +105,7 @@ impl Archive {
                 }
             }
         }
-        let count = lock(&self.index).by_id.len();
+        let count = self.index.lock().by_id.len();
         if count > STREAMS_MAX {
             closed.values_mut().for_each(|streams| streams.sort_by_cached_key(|it| Reverse(oldest(it))));
         }
@@ -119,7 +119,7 @@ impl Archive {
     fn remove(&self, stream: &Arc<Stream>, reason: Reason) {
         while self.delete_oldest(stream, reason) > 0 {}
         {
-            let mut index = lock(&self.index);
+            let mut index = self.index.lock();
             // It may have been repaired meanwhile.
             if !index.by_id.get(&stream.id).is_some_and(|current| Arc::ptr_eq(current, stream)) {
                 return;

@@ -5,12 +5,12 @@
 use std::io;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 use std::time::{Duration, Instant};
 
 use fairlead_log_format::lines::{Line, Lines};
+use fairlead_sync::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::losses::Cause;
@@ -19,7 +19,7 @@ use super::pool;
 use super::segments::{Content, Piece, Segments};
 use super::tail::{Step, Tail};
 use crate::report::Counters;
-use crate::{SECOND, files, lock, now};
+use crate::{SECOND, files, now};
 
 /// The head becomes a block at this size or age.
 const HEAD_BYTES: usize = 64 << 10;
@@ -151,7 +151,7 @@ impl Stream {
 
     /// Moves the lines into a stream with intact metadata.
     pub(super) fn repaired(&self, metadata: Metadata) -> Stream {
-        Stream::with_state(self.id.clone(), metadata, std::mem::take(&mut *lock(&self.state)))
+        Stream::with_state(self.id.clone(), metadata, std::mem::take(&mut *self.state.lock()))
     }
 
     pub(crate) fn start(&self) -> u64 {
@@ -180,7 +180,7 @@ impl Stream {
     /// Reports the last lines of a container that was running. A component goes on in its file, which may have lost its end, so
     /// that neither the checkpoint's offset nor its number tells which lines are new.
     pub(super) fn recover_from_power_failure(&self, counters: &Counters) {
-        let state = &mut *lock(&self.state);
+        let state = &mut *self.state.lock();
         if state.position.is_closed || state.position.is_at_exit {
             return;
         }
@@ -195,7 +195,7 @@ impl Stream {
 
     /// Why lines are not collected now.
     pub(crate) fn failure(&self) -> Option<String> {
-        lock(&self.failure).clone().filter(|_| !self.is_closed())
+        self.failure.lock().clone().filter(|_| !self.is_closed())
     }
 
     /// Whether it gets no more lines.
@@ -206,7 +206,7 @@ impl Stream {
     /// Whether it has lines from `since` on that no query finds, because both copies of its metadata are damaged. It blocks.
     pub(crate) fn hides_lines(&self, since: i64) -> bool {
         self.metadata.source.is_none()
-            && lock(&self.state).segments.newest().is_some_and(|written| written.saturating_add(SECOND) >= since)
+            && self.state.lock().segments.newest().is_some_and(|written| written.saturating_add(SECOND) >= since)
     }
 
     /// Reads one piece of the runtime's file, and returns whether there may be more. Failures are logged and tried again.
@@ -214,13 +214,13 @@ impl Stream {
         if self.is_closed() {
             return false;
         }
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let result = self.step(&mut state, counters);
         self.check(result, counters).unwrap_or(false)
     }
 
     fn check<T>(&self, result: io::Result<T>, counters: &Counters) -> Option<T> {
-        let earlier = std::mem::replace(&mut *lock(&self.failure), result.as_ref().err().map(io::Error::to_string));
+        let earlier = std::mem::replace(&mut *self.failure.lock(), result.as_ref().err().map(io::Error::to_string));
         if let Err(error) = &result {
             counters.errors.fetch_add(1, SeqCst);
             if earlier.is_none() {
@@ -341,7 +341,7 @@ impl Stream {
     }
 
     pub(super) fn flush(&self, counters: &Counters) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.head.count() > 0 || state.owes_checkpoint {
             let result = self.store(&mut state, true, counters);
             self.check(result, counters);
@@ -354,10 +354,10 @@ impl Stream {
         let is_unread = |tail: &Tail| rotated.is_none_or(|rotated| tail.needs(path, rotated).unwrap_or(true));
         if rotated.is_none() {
             self.has_exited.store(true, SeqCst);
-            lock(&self.state).is_complete = false;
+            self.state.lock().is_complete = false;
         }
-        while is_unread(&lock(&self.state).position.tail) && Instant::now() < deadline && self.collect(counters) {}
-        let (mut guard, mut left) = (lock(&self.state), 0);
+        while is_unread(&self.state.lock().position.tail) && Instant::now() < deadline && self.collect(counters) {}
+        let (mut guard, mut left) = (self.state.lock(), 0);
         let state = &mut *guard;
         if state.position.is_closed {
             return 0;
@@ -384,7 +384,7 @@ impl Stream {
 
     /// The piece that has line `number`, which is below [`Stream::end`]. Blocks outside `times` are not decompressed.
     pub(crate) fn read(&self, number: u64, times: &RangeInclusive<i64>) -> io::Result<Piece> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let stored = state.segments.end;
         if number < stored {
             return state.segments.read(number, times);
@@ -397,7 +397,7 @@ impl Stream {
     /// Deletes the oldest segment, or else a head that could not be stored, and returns the bytes freed. `before` gets the
     /// new start, and a time that no deleted line is after, before any reader can see the change.
     pub(super) fn delete_oldest(&self, before: &dyn Fn(u64, i64)) -> u64 {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let (bytes, until) = (state.segments.bytes(), state.segments.oldest().unwrap_or_else(now));
         if bytes == 0 {
             state.segments.end += std::mem::take(&mut state.head).count();

@@ -9,7 +9,7 @@ use super::{bulk, join, push};
 use crate::archive::{Content, Fate, Ledger, Piece, Source, Stream};
 use crate::destination::Spec;
 use crate::report::Reason;
-use crate::{Archive, SECOND, lock};
+use crate::{Archive, SECOND};
 
 /// How long a runtime may take to write a line that it has given a time.
 const WRITE_TIME_MAX: u64 = SECOND.unsigned_abs();
@@ -73,7 +73,7 @@ impl Backlog {
     }
 
     pub(super) fn warn(&self, warning: String) {
-        lock(&self.ledger.notes).warning = warning;
+        self.ledger.notes.lock().warning = warning;
     }
 }
 

@@ -14,9 +14,9 @@ use super::blame::Controls;
 use super::holds::{Holds, backoff};
 use super::item::{Item, Outcome};
 use super::sender::{Outage, REFRESH_PERIOD, Sender};
+use crate::Archive;
 use crate::archive::{Fate, Stream};
 use crate::destination::Spec;
-use crate::{Archive, lock};
 
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 /// How soon lines are read again that could not be read, or that a stack trace may still continue.
@@ -44,7 +44,7 @@ impl Shipper {
     ) -> Shipper {
         let ledger = archive.ledger(uid);
         let epoch = ledger.begin(name, spec.filter.clone());
-        lock(&ledger.notes).warning.clear();
+        ledger.notes.lock().warning.clear();
         let backlog = Arc::new(Backlog { archive: archive.clone(), ledger, epoch, spec });
         Shipper {
             name: name.to_owned(),
@@ -147,7 +147,7 @@ impl Shipper {
                     self.holds.halve(items);
                 } else {
                     self.holds.fail(first, cause.clone());
-                    lock(&self.backlog.ledger.notes).failed_requests += 1;
+                    self.backlog.ledger.notes.lock().failed_requests += 1;
                     self.report(None);
                 }
                 continue;
@@ -178,13 +178,13 @@ impl Shipper {
         if let Some(cause) = dropped {
             self.backlog.warn(format!("dropped a line of {}: {cause}", stream.metadata));
         }
-        lock(&self.backlog.ledger.notes).simplified_lines += simplified;
+        self.backlog.ledger.notes.lock().simplified_lines += simplified;
         self.backlog.ledger.settle(self.backlog.epoch, stream, &fates);
         !fates.is_empty()
     }
 
     fn report(&mut self, mut error: Option<String>) {
-        let (mut notes, destination) = (lock(&self.backlog.ledger.notes), self.name.as_str());
+        let (mut notes, destination) = (self.backlog.ledger.notes.lock(), self.name.as_str());
         notes.failed_requests += u64::from(error.is_some());
         if self.hold_warning.take().is_some_and(|warning| warning == notes.warning) {
             notes.warning.clear();

@@ -5,10 +5,11 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use fairlead_sync::Mutex;
 use tokio::sync::watch;
 
 use crate::cache::Cache;
@@ -51,7 +52,7 @@ struct Flight<'a>(&'a Forwarder, &'a Question);
 
 impl Drop for Flight<'_> {
     fn drop(&mut self) {
-        self.0.state().in_flight.remove(self.1);
+        self.0.state.lock().in_flight.remove(self.1);
     }
 }
 
@@ -95,24 +96,20 @@ impl Forwarder {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn has_upstreams(&self) -> bool {
         matches!(self.route, Route::Fixed(_)) || !self.upstreams.borrow().is_empty()
     }
 
     /// A cached response, with its age in seconds.
     pub(crate) fn cached(&self, question: &Question) -> Option<(Arc<Response>, u32)> {
-        self.state().cache.get(question, Instant::now())
+        self.state.lock().cache.get(question, Instant::now())
     }
 
     /// A response, with its age in seconds; `None` if no upstream gave a usable one.
     pub(crate) async fn resolve(&self, question: &Question) -> Option<(Arc<Response>, u32)> {
         let (sender, receiver) = watch::channel(None);
         let joined = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             if let Some(cached) = state.cache.get(question, Instant::now()) {
                 return Some(cached);
             }
@@ -126,7 +123,7 @@ impl Forwarder {
         }
         let _flight = Flight(self, question);
         let response = Arc::new(self.ask_upstreams(question).await?);
-        self.state().cache.insert(question.clone(), response.clone(), Instant::now());
+        self.state.lock().cache.insert(question.clone(), response.clone(), Instant::now());
         sender.send_replace(Some(response.clone()));
         Some((response, 0))
     }
@@ -149,7 +146,7 @@ impl Forwarder {
                 Err(_) => "timed out; it is down, or forwards back to this server".into(),
             };
             self.preferred.store((index + 1) % count, Relaxed);
-            let mut state = self.state();
+            let mut state = self.state.lock();
             if state.last_warning.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
                 state.last_warning = Some(Instant::now());
                 tracing::warn!(upstream = %upstream.address, name = question.name(), error, "failed to forward a DNS query");

@@ -1,8 +1,9 @@
 //! Turns a query into a response, from the zone, the cache or an upstream resolver.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, RwLockWriteGuard};
 
+use fairlead_sync::RwLock;
 use tokio::sync::SetOnce;
 
 use crate::forward::Forwarder;
@@ -39,23 +40,19 @@ impl Resolver {
 
     /// The `closed` names are forwarded only by a stub of their own.
     pub(crate) fn set_stubs(&self, stubs: Vec<Stub>, closed: Vec<Pattern>) {
-        *self.stubs.write().unwrap_or_else(PoisonError::into_inner) = Stubs::new(&self.forwarder, stubs, closed);
+        *self.stubs.write() = Stubs::new(&self.forwarder, stubs, closed);
         self.has_stubs.set(()).ok();
-    }
-
-    fn stubs(&self) -> RwLockReadGuard<'_, Stubs> {
-        self.stubs.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The forwarder for a name, or else the code of its response.
     fn forwarder_of(&self, name: &str) -> Result<Arc<Forwarder>, Code> {
-        let forwarder = self.stubs().forwarder_of(name).ok_or(Code::ServerFailure)?;
+        let forwarder = self.stubs.read().forwarder_of(name).ok_or(Code::ServerFailure)?;
         if forwarder.has_upstreams() { Ok(forwarder) } else { Err(Code::Refused) }
     }
 
     /// The same for the target of an alias. A name that a server block has rewritten goes to that block's resolvers.
     fn forwarder_of_target(&self, answer: &Answer, target: &str) -> Result<Arc<Forwarder>, Code> {
-        let original = answer.rewritten_by_server.as_deref().filter(|original| self.stubs().has(original));
+        let original = answer.rewritten_by_server.as_deref().filter(|original| self.stubs.read().has(original));
         self.forwarder_of(original.unwrap_or(target))
     }
 
@@ -65,12 +62,8 @@ impl Resolver {
         answer.target.as_deref().is_none_or(lacks_resolvers)
     }
 
-    fn zone(&self) -> RwLockReadGuard<'_, Zone> {
-        self.zone.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn zone_mut(&self) -> RwLockWriteGuard<'_, Zone> {
-        self.zone.write().unwrap_or_else(PoisonError::into_inner)
+        self.zone.write()
     }
 
     /// Writes the response to `out`, or returns false if it needs [`Resolver::forward`].
@@ -80,7 +73,7 @@ impl Resolver {
             return true;
         }
         query.copy_question(&mut memo.question);
-        let (zone, question) = (self.zone(), &memo.question);
+        let (zone, question) = (self.zone.read(), &memo.question);
         if memo.serial != zone.serial || memo.responses.len() >= MEMO_ENTRIES_MAX {
             memo.serial = zone.serial;
             memo.responses.clear();
@@ -129,7 +122,7 @@ impl Resolver {
         let mut question = Question::default();
         query.copy_question(&mut question);
         let (name, kind) = (question.name(), question.kind());
-        let lookup = self.zone().lookup(&name, kind, query.limit);
+        let lookup = self.zone.read().lookup(&name, kind, query.limit);
         match lookup {
             Lookup::Failed(code) => query.reject(code, out),
             Lookup::Outside => match self.forwarder_of(&name) {
@@ -148,7 +141,7 @@ impl Resolver {
                     None => None,
                 };
                 let outside = outside.as_ref().map(|(response, age)| (&**response, *age));
-                query.respond(&self.zone().encode(&name, kind, &answer, outside)?, 0, out);
+                query.respond(&self.zone.read().encode(&name, kind, &answer, outside)?, 0, out);
             }
         }
         Some(())

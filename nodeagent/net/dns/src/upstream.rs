@@ -4,10 +4,11 @@
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use fairlead_http::Stream;
+use fairlead_sync::Mutex;
 use fairlead_tls::client::{Trust, client_config};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -73,7 +74,7 @@ impl Connections {
     }
 
     fn take_idle(&self, upstream: &Upstream) -> Option<Stream> {
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         idle.retain(|(_, since, _)| since.elapsed() < IDLE_TIMEOUT);
         let newest = idle.iter().rposition(|(each, ..)| each == upstream)?;
         Some(idle.remove(newest).2)
@@ -104,7 +105,7 @@ impl Connections {
         }
         // Truncated responses are too rare to keep a connection for.
         if upstream.protocol != Protocol::Udp {
-            let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut idle = self.idle.lock();
             if idle.len() == IDLE_MAX {
                 idle.remove(0);
             }

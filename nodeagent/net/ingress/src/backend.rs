@@ -4,12 +4,13 @@ use std::collections::HashMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, Weak};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, Weak};
 use std::time::{Duration, Instant};
 
 use fairlead_client::cache::Key;
 use fairlead_client::typed::Lister;
 use fairlead_services::{Unreachable, slices_of};
+use fairlead_sync::Mutex;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Service, ServicePort};
 use fairlead_typed::discovery_v1::EndpointSlice;
@@ -107,14 +108,14 @@ impl Backend {
     /// Notes that an endpoint has not responded to a connection.
     pub(crate) fn note_timeout(&self) {
         if self.silence().is_none() {
-            *self.timed_out.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+            *self.timed_out.lock() = Some(Instant::now());
             self.changed.notify_one();
         }
     }
 
     /// The message for an event, if a connection has timed out lately.
     pub(crate) fn silence(&self) -> Option<String> {
-        let timed_out = *self.timed_out.lock().unwrap_or_else(PoisonError::into_inner);
+        let timed_out = *self.timed_out.lock();
         timed_out.filter(|at| at.elapsed() < SILENT_FOR).map(|_| {
             format!("an endpoint of port {} ignores connections; a NetworkPolicy may not admit the ingress", self.port)
         })
@@ -225,24 +226,16 @@ impl Backends {
         Backends { services, slices, used: Mutex::default(), unreachable: Mutex::default(), changed }
     }
 
-    fn unreachable(&self) -> MutexGuard<'_, Arc<Unreachable>> {
-        self.unreachable.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn set_unreachable(&self, new: Unreachable) {
-        *self.unreachable() = Arc::new(new);
+        *self.unreachable.lock() = Arc::new(new);
         // All of them, because an endpoint that the slices no longer have may still have connections.
-        let keys = Vec::from_iter(self.used().keys().cloned());
+        let keys = Vec::from_iter(self.used.lock().keys().cloned());
         keys.iter().for_each(|key| _ = self.refresh(key));
-    }
-
-    fn used(&self) -> MutexGuard<'_, HashMap<Key, Vec<Weak<Backend>>>> {
-        self.used.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The backend for a Service port, or why there is none.
     pub(crate) fn get(&self, key: &Key, port: PortName, has_tls: bool) -> Result<Arc<Backend>, String> {
-        let mut used = self.used();
+        let mut used = self.used.lock();
         let known = used.entry(key.clone()).or_default();
         let service = self.services.get(key).ok_or_else(|| format!("Service {key} does not exist"))?;
         // It could name any host, also one that only the node can reach.
@@ -271,7 +264,7 @@ impl Backends {
 
     /// Reads a Service's endpoints again. Returns whether a route names the Service.
     pub(crate) fn refresh(&self, key: &Key) -> bool {
-        let used = self.used();
+        let used = self.used.lock();
         for backend in used.get(key).into_iter().flatten().filter_map(Weak::upgrade) {
             backend.set_endpoints(self.endpoints(key, &backend.port).unwrap_or_default());
         }
@@ -280,7 +273,7 @@ impl Backends {
 
     /// Forgets the Services that no table holds. Call it before compiling, which names the missing ones again.
     pub(crate) fn prune(&self) {
-        self.used().retain(|_, backends| {
+        self.used.lock().retain(|_, backends| {
             backends.retain(|backend| backend.strong_count() > 0);
             !backends.is_empty()
         });
@@ -307,7 +300,7 @@ impl Backends {
                 }
             }
         }
-        let unreachable = Arc::clone(&self.unreachable());
+        let unreachable = Arc::clone(&self.unreachable.lock());
         let is_unreachable = |address: &SocketAddr| unreachable.contains(address.ip());
         let mut suspected = Vec::from_iter(ready.iter().chain(&serving).copied().filter(is_unreachable));
         suspected.sort_unstable();

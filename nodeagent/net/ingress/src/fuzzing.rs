@@ -54,7 +54,7 @@ pub fn request(bytes: &[u8]) {
     };
     let normal = path::normalize(head.uri.path());
     assert_eq!(path::normalize(&normal), normal);
-    assert_eq!(path::decode(&path::encode(&path::decode(&normal), b"/")), path::decode(&normal));
+    assert_eq!(path::decode(&fairlead_api::text::percent_encode(path::decode(&normal), b"/")), path::decode(&normal));
     let prefix = &normal[..normal.rfind('/').unwrap_or(0)];
     assert_eq!(path::normalize(&path::with_prefix(head.uri.path(), prefix)), normal);
     assert!(path::other_readings(&normal, prefix).iter().all(|reading| reading.starts_with(prefix)));

@@ -39,18 +39,6 @@ pub(crate) fn decode(normal: &str) -> Cow<'_, [u8]> {
     bytes.into()
 }
 
-/// Percent-encodes all but unreserved bytes and those `kept`.
-pub(crate) fn encode(bytes: &[u8], kept: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    for byte in bytes {
-        match byte.is_ascii_alphanumeric() || b"-._~".contains(byte) || kept.contains(byte) {
-            true => text.push(char::from(*byte)),
-            false => _ = write!(text, "%{byte:02X}"),
-        }
-    }
-    text
-}
-
 /// What precedes the first operator, if a path is a regular expression.
 pub(crate) fn literal_prefix(path: &str) -> &str {
     path.find(['(', '[', '*', '+', '?', '$', '\\', '|', '{']).map_or(path, |at| path[..at].trim_end_matches('.'))

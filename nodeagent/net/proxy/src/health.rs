@@ -7,6 +7,7 @@ use std::time::Duration;
 use fairlead_api::time::{Instant as Timestamp, Precision};
 use fairlead_client::cache::Key;
 use fairlead_client::clock;
+use fairlead_component::serve_plain;
 use fairlead_nft::Family;
 use http::{Response, StatusCode};
 use ipnet::IpNet;
@@ -100,7 +101,7 @@ impl HealthChecks {
                     let networks = self.networks.subscribe();
                     let (key, ready, health) = (key.clone(), port.ready.subscribe(), health.subscribe());
                     let respond = move |_: &str| respond(&key, *ready.borrow(), health.borrow().is_live());
-                    let serve = server::serve(listener, move |local| is_open(&networks.borrow(), local), respond);
+                    let serve = serve_plain(listener, move |local| is_open(&networks.borrow(), local), respond);
                     port.task = Some(AbortOnDropHandle::new(fairlead_task::spawn(serve)));
                 }
                 Err(error) if is_new => {

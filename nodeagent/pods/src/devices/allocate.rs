@@ -9,7 +9,7 @@ use super::Devices;
 use super::messages::{Access, Allocation, Choice};
 use super::plugin::Plugin;
 use crate::plan::Role;
-use crate::shared::{Shared, Stage, lock};
+use crate::shared::{Shared, Stage};
 
 /// A pod that has no worker yet, after a restart of the agent, still has its directory.
 fn is_held(shared: &Shared, allocation: &Allocation) -> bool {
@@ -91,7 +91,7 @@ impl Devices {
 
     async fn allocate(&self, shared: &Shared, mut wanted: Allocation, size: usize) -> Result<Access, String> {
         let (plugin, healthy, allocating) = {
-            let mut resources = lock(&self.resources);
+            let mut resources = self.resources.lock();
             let resource = resources.entry(wanted.resource.clone()).or_default();
             let healthy = resource.devices.iter().filter(|(_, is_healthy)| **is_healthy).map(|(id, _)| id.clone());
             (

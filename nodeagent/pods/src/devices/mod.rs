@@ -16,11 +16,12 @@ use std::io;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{DirBuilderExt as _, FileTypeExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_api::selector::label_words::key_problems;
 use fairlead_files::{DEFAULT_MODE, Durability};
+use fairlead_sync::Mutex;
 use fairlead_volume::blocking;
 use futures::StreamExt as _;
 use prost::Message as _;
@@ -32,7 +33,6 @@ use self::messages::{Checkpoint, RegisterRequest};
 use self::plugin::Plugin;
 #[cfg(any(fuzzing, test))]
 pub(crate) use self::registration::parse_registration;
-use crate::shared::lock;
 
 const DIRECTORY: &str = "device-plugins";
 const CHECKPOINT: &str = "device-allocations";
@@ -109,7 +109,7 @@ impl Devices {
             let usable = resource.devices.values().filter(|is_healthy| **is_healthy && resource.plugin.is_some());
             (name.clone(), [resource.devices.len() as u64, usable.count() as u64])
         };
-        lock(&self.resources).iter().map(count).collect()
+        self.resources.lock().iter().map(count).collect()
     }
 
     async fn record(&self, change: &(dyn Fn(&mut Checkpoint) + Sync)) -> Result<(), String> {
@@ -171,7 +171,7 @@ impl Devices {
     async fn register(&self, request: &RegisterRequest) -> Result<CancellationToken, &'static str> {
         check(request)?;
         let name = &request.resource_name;
-        if lock(&self.resources).keys().filter(|other| *other != name).count() >= RESOURCES_MAX {
+        if self.resources.lock().keys().filter(|other| *other != name).count() >= RESOURCES_MAX {
             return Err("the node has too many resources of device plugins");
         }
         let add = |checkpoint: &mut Checkpoint| {
@@ -183,7 +183,7 @@ impl Devices {
             tracing::error!(resource = name, error, "cannot register a device plugin");
             return Err("the resource cannot be recorded; see the log of the node agent");
         }
-        let mut resources = lock(&self.resources);
+        let mut resources = self.resources.lock();
         let resource = resources.entry(name.clone()).or_default();
         std::mem::take(&mut resource.replaced).cancel();
         Ok(resource.replaced.clone())
@@ -197,7 +197,7 @@ impl Devices {
                 let (plugin, mut lists) =
                     Plugin::connect(self.root.join(DIRECTORY).join(endpoint.trim_start_matches('/'))).await?;
                 while let Some(list) = lists.message().await.map_err(|status| status.message().to_owned())? {
-                    let mut resources = lock(&self.resources);
+                    let mut resources = self.resources.lock();
                     let resource = resources.entry(name.clone()).or_default();
                     resource.devices = list.devices.into_iter().map(|it| (it.id, it.health == "Healthy")).collect();
                     (resource.plugin, has_warned) = (Some(plugin.clone()), false);
@@ -205,7 +205,7 @@ impl Devices {
                 Ok::<_, String>(())
             };
             let error = follow.await.err();
-            lock(&self.resources).entry(name.clone()).or_default().plugin = None;
+            self.resources.lock().entry(name.clone()).or_default().plugin = None;
             if !std::mem::replace(&mut has_warned, true) {
                 tracing::warn!(resource = name, error, "lost the connection to a device plugin");
             }

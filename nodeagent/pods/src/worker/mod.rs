@@ -30,7 +30,7 @@ use crate::metrics::WORKERS;
 use crate::observed::Observed;
 use crate::plan::Start;
 use crate::probe::Prober;
-use crate::shared::{Desired, Shared, Slot, Stage, back_off, lock};
+use crate::shared::{Desired, Shared, Slot, Stage, back_off};
 
 const RUNTIME_RETRY_MAX: Duration = Duration::from_secs(5);
 
@@ -203,7 +203,7 @@ impl Worker {
             self.status_node = None;
         }
         self.pod = if self.slot.stage() == Stage::New { pod.clone() } else { crate::resize::sized_as(pod, &self.pod) };
-        *lock(&self.slot.allocated) = self.pod.clone();
+        *self.slot.allocated.lock() = self.pod.clone();
     }
 
     async fn step(&mut self, desired: &Desired) -> Result<(), String> {

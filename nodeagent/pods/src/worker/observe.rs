@@ -182,7 +182,6 @@ impl Worker {
             is_running: latest.is_running(),
             log: self.log_path(latest),
             previous_log: previous.map(|previous| self.log_path(previous)),
-            images: [latest.image.clone(), latest.image_ref.clone()],
         };
         Some(Arc::new(view))
     }
@@ -231,7 +230,6 @@ impl Worker {
                 .mounted
                 .clone()
                 .filter(|_| self.ending.as_ref().is_none_or(|ending| !ending.is_released)),
-            sandbox_id: self.observed.sandbox().map(|sandbox| sandbox.id.clone()),
             containers: container_statuses(&self.status).filter_map(|status| self.container_view(status)).collect(),
         };
         if *self.slot.view.borrow() != view {

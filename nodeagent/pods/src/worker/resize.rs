@@ -15,7 +15,6 @@ use crate::config::resources;
 use crate::observed::Instance;
 use crate::plan::{self, Role, Stop};
 use crate::resize;
-use crate::shared::lock;
 
 const RETRY_FIRST: Duration = Duration::from_secs(2);
 const RETRY_MAX: Duration = Duration::from_secs(30);
@@ -70,7 +69,7 @@ impl Worker {
         let turn = tokio::time::timeout(RETRY_FIRST, shared.admitting.lock()).await;
         let _turn = turn.map_err(|_| ("Deferred", "another pod is being admitted".to_owned()))?;
         admission::check_resize(&shared, &self.pod, desired)?;
-        *lock(&self.slot.allocated) = desired.clone();
+        *self.slot.allocated.lock() = desired.clone();
         let mut instances: Vec<_> = self.running().map(|it| (it.name.clone(), it.attempt)).collect();
         if let Some(Starting::Container(start)) = &self.starting {
             instances.push((start.name.clone(), start.attempt));

@@ -5,12 +5,12 @@
 use std::io::Write;
 use std::path::Path;
 use std::process::Command;
-use std::sync::Mutex;
 
 use fairlead_cri::v1::{self, security_profile::ProfileType};
+use fairlead_sync::Mutex;
 
 use super::security::{available_capabilities, has_capability};
-use crate::support::{Context, Result, failed, lock, unsupported};
+use crate::support::{Context, Result, failed, unsupported};
 
 const DEFAULT: &str = "fairlead-default";
 const DEFAULT_TEXT: &str = include_str!("fairlead-default.apparmor");
@@ -47,7 +47,7 @@ fn load_default(parser: &str) -> Result<()> {
 
 /// Loads the default profile if the kernel lacks it. Returns false on a node that cannot.
 fn provide_default() -> Result<bool> {
-    let mut has_loaded = lock(&HAS_LOADED);
+    let mut has_loaded = HAS_LOADED.lock();
     let parser = PARSERS.into_iter().find(|path| Path::new(path).exists());
     let Some((parser, is_loaded)) = parser.zip(is_loaded(DEFAULT)?) else { return Ok(false) };
     if !has_capability(available_capabilities()?, "MAC_ADMIN") {

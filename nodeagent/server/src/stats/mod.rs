@@ -4,10 +4,11 @@ mod prometheus;
 mod summary;
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_cri::{Error, label, v1};
+use fairlead_sync::Mutex;
 use fairlead_typed::core_v1::Pod;
 use jiff::Timestamp;
 use tokio::time::Instant;
@@ -123,7 +124,7 @@ pub(crate) struct CpuHistory(Mutex<VecDeque<(Instant, Counters)>>);
 impl CpuHistory {
     /// Records the counters, and returns the rates in nanocores of those that have an earlier value.
     fn rates(&self, counters: &Counters) -> HashMap<String, u64> {
-        let mut history = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut history = self.0.lock();
         history.retain(|(at, _)| at.elapsed() <= WINDOW_MAX);
         while history.get(1).is_some_and(|(at, _)| at.elapsed() >= WINDOW) {
             history.pop_front();

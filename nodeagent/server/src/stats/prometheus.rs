@@ -1,8 +1,8 @@
 //! `/metrics/resource`, which metrics-server scrapes, and `/metrics`.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
+use fairlead_sync::Mutex;
 use jiff::Timestamp;
 
 use super::{ContainerSample, Sample};
@@ -98,12 +98,12 @@ pub(crate) struct RequestCounts(Mutex<BTreeMap<&'static str, u64>>);
 
 impl RequestCounts {
     pub(crate) fn count(&self, root: &'static str) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(root).or_default() += 1;
+        *self.0.lock().entry(root).or_default() += 1;
     }
 }
 
 pub(crate) fn agent_metrics(shared: &Shared) -> String {
-    let counts = shared.requests.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let counts = shared.requests.0.lock().clone();
     let requests = counts.into_iter().map(|(root, count)| format!("{} {count}", labels(&[("path", root)]))).collect();
     let running = shared.host.pods().iter().filter(|pod| pod.status().phase() == "Running").count();
     let name = format!("{} 1", labels(&[("node", &shared.host.node_name())]));

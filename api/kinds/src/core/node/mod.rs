@@ -13,16 +13,12 @@ use fairlead_api::object::{Map, Object, Value};
 use crate::check::{Cursor, ip, resources};
 use crate::edit::map;
 use crate::generic::{keep, remove};
-use crate::strategy::{Cell, Context, Errors, Part, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Part, Strategy};
 
 #[derive(Debug)]
-pub(super) struct Node;
+pub(crate) struct Node;
 
 impl Strategy for Node {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn default(&self, object: &mut Object) {
         if let Some(spec) = map(&mut object.fields, "spec") {
             networks(spec);

@@ -15,7 +15,7 @@ use super::{claim_spec, node_selector};
 use crate::check::{Cursor, resources};
 use crate::edit;
 use crate::generic::{keep, keep_other_part};
-use crate::strategy::{Cell, Context, Errors, Part, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Part, Strategy};
 
 pub(super) const OLD_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
 const MOUNT_OPTIONS: &str = "volume.beta.kubernetes.io/mount-options";
@@ -31,30 +31,26 @@ const SOURCES: [(&str, &[(&str, &str)]); 5] = [
 ];
 
 #[derive(Debug)]
-pub(super) struct PersistentVolume;
+pub(crate) struct PersistentVolume;
 
 /// Fills in the sources of a spec, wherever it stands.
 pub(crate) fn default_sources(spec: &mut Map) {
     resources::round(spec, "capacity");
     for (name, fields) in SOURCES {
         let Some(source) = edit::map(spec, name) else { continue };
-        fields.iter().for_each(|(field, value)| edit::text(source, field, value));
+        fields.iter().for_each(|(field, value)| edit::fill(source, *field, *value));
         if name == "azureDisk" {
-            edit::truth(source, "readOnly", false);
+            edit::fill(source, "readOnly", false);
         }
     }
 }
 
 impl Strategy for PersistentVolume {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn default(&self, object: &mut Object) {
-        edit::text(object.fields.map_entry("status"), "phase", "Pending");
+        edit::fill(object.fields.map_entry("status"), "phase", "Pending");
         let spec = object.fields.map_entry("spec");
-        edit::text(spec, "persistentVolumeReclaimPolicy", "Retain");
-        edit::text(spec, "volumeMode", "Filesystem");
+        edit::fill(spec, "persistentVolumeReclaimPolicy", "Retain");
+        edit::fill(spec, "volumeMode", "Filesystem");
         default_sources(spec);
     }
 

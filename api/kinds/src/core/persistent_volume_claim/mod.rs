@@ -12,19 +12,15 @@ use super::persistent_volume::{OLD_CLASS, access_modes, amount, class, or_unset,
 use crate::check::{Cursor, resources};
 use crate::edit;
 use crate::generic::{keep, keep_other_part};
-use crate::strategy::{Cell, Context, Errors, Part, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Part, Strategy};
 
 #[derive(Debug)]
-pub(super) struct PersistentVolumeClaim;
+pub(crate) struct PersistentVolumeClaim;
 
 impl Strategy for PersistentVolumeClaim {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn default(&self, object: &mut Object) {
         let status = object.fields.map_entry("status");
-        edit::text(status, "phase", "Pending");
+        edit::fill(status, "phase", "Pending");
         ["capacity", "allocatedResources"].iter().for_each(|list| resources::round(status, list));
         claim_spec::default(object.fields.map_entry("spec"));
     }

@@ -12,7 +12,7 @@ use super::resources::{is_of_pods, sum};
 use crate::check::resources::{self, is_huge_page};
 use crate::core::claim_spec;
 use crate::core::persistent_volume::default_sources;
-use crate::edit::{map, maps, number, text, truth};
+use crate::edit::{fill, map};
 
 const FILE_MODE: i64 = 0o644;
 
@@ -24,12 +24,12 @@ pub(super) fn pod(object: &mut Object) {
     let spec = object.fields.map_entry("spec");
     self::spec(spec);
     for field in ["containers", "initContainers"] {
-        maps(spec, field).filter_map(|container| map(container, "resources")).for_each(requests_from_limits);
+        spec.maps_mut(field).filter_map(|container| map(container, "resources")).for_each(requests_from_limits);
     }
-    truth(spec, "enableServiceLinks", true);
+    fill(spec, "enableServiceLinks", true);
     if spec.get("hostNetwork").is_some() {
         for field in ["containers", "initContainers"] {
-            for port in maps(spec, field).flat_map(|container| maps(container, "ports")) {
+            for port in spec.maps_mut(field).flat_map(|container| container.maps_mut("ports")) {
                 if let (None, Some(own)) = (port.get("hostPort"), port.get("containerPort").cloned()) {
                     port.insert("hostPort", own);
                 }
@@ -82,14 +82,14 @@ fn as_a_whole(fields: &mut Map) {
     for (name, amount) in
         sum(spec, "limits").iter().filter(|(name, _)| is_huge_page(name) && requests.get(name).is_none())
     {
-        fill(&mut limits, name, text(amount));
+        fill(&mut limits, name.to_string(), text(amount));
     }
     if !limits.is_empty() {
         for (name, amount) in sum(spec, "requests").iter().filter(|(name, _)| matches!(**name, "cpu" | "memory")) {
-            fill(&mut requests, name, text(amount));
+            fill(&mut requests, name.to_string(), text(amount));
         }
         for (name, amount) in limits.iter().filter(|(name, _)| is_of_pods(name)) {
-            fill(&mut requests, name, amount.clone());
+            fill(&mut requests, name.to_string(), amount.clone());
         }
     }
     let resources = fields.map_entry("spec").map_entry("resources");
@@ -100,12 +100,6 @@ fn as_a_whole(fields: &mut Map) {
     }
 }
 
-fn fill(amounts: &mut Map, name: &str, amount: Value) {
-    if amounts.get(name).is_none() {
-        amounts.insert(name.to_owned(), amount);
-    }
-}
-
 /// Fills in a template and its spec.
 pub(crate) fn template(template: &mut Map) {
     spec(template.map_entry("spec"));
@@ -113,19 +107,19 @@ pub(crate) fn template(template: &mut Map) {
 
 /// Fills in a spec, wherever it stands.
 fn spec(spec: &mut Map) {
-    maps(spec, "volumes").for_each(volume);
+    spec.maps_mut("volumes").for_each(volume);
     for field in ["containers", "initContainers", "ephemeralContainers"] {
-        maps(spec, field).for_each(container);
+        spec.maps_mut(field).for_each(container);
     }
     resources::round(spec, "overhead");
     resources::round_requirements(spec);
-    text(spec, "dnsPolicy", "ClusterFirst");
-    text(spec, "restartPolicy", "Always");
+    fill(spec, "dnsPolicy", "ClusterFirst");
+    fill(spec, "restartPolicy", "Always");
     if spec.get("securityContext").is_none() {
         spec.insert("securityContext", Map::new());
     }
-    number(spec, "terminationGracePeriodSeconds", 30);
-    text(spec, "schedulerName", "default-scheduler");
+    fill(spec, "terminationGracePeriodSeconds", 30);
+    fill(spec, "schedulerName", "default-scheduler");
     account(spec);
 }
 
@@ -148,10 +142,10 @@ fn volume(volume: &mut Map) {
     for (name, source) in volume.iter_mut() {
         let Some(source) = source.as_map_mut() else { continue };
         match name {
-            "secret" | "configMap" => number(source, "defaultMode", FILE_MODE),
+            "secret" | "configMap" => fill(source, "defaultMode", FILE_MODE),
             "downwardAPI" => {
-                number(source, "defaultMode", FILE_MODE);
-                maps(source, "items").for_each(field_reference);
+                fill(source, "defaultMode", FILE_MODE);
+                source.maps_mut("items").for_each(field_reference);
             }
             "projected" => projected(source),
             "image" => pull_policy(source, "pullPolicy", "reference"),
@@ -166,20 +160,20 @@ fn volume(volume: &mut Map) {
 }
 
 fn projected(volume: &mut Map) {
-    number(volume, "defaultMode", FILE_MODE);
-    for source in maps(volume, "sources") {
+    fill(volume, "defaultMode", FILE_MODE);
+    for source in volume.maps_mut("sources") {
         if let Some(token) = map(source, "serviceAccountToken") {
-            number(token, "expirationSeconds", 3_600);
+            fill(token, "expirationSeconds", 3_600);
         }
         if let Some(downward) = map(source, "downwardAPI") {
-            maps(downward, "items").for_each(field_reference);
+            downward.maps_mut("items").for_each(field_reference);
         }
     }
 }
 
 fn field_reference(place: &mut Map) {
     if let Some(reference) = map(place, "fieldRef") {
-        text(reference, "apiVersion", "v1");
+        fill(reference, "apiVersion", "v1");
     }
 }
 
@@ -192,13 +186,13 @@ fn pull_policy(place: &mut Map, policy: &'static str, image: &str) {
 
 fn container(container: &mut Map) {
     pull_policy(container, "imagePullPolicy", "image");
-    text(container, "terminationMessagePath", "/dev/termination-log");
-    text(container, "terminationMessagePolicy", "File");
-    maps(container, "ports").for_each(|port| text(port, "protocol", "TCP"));
-    for origin in maps(container, "env").filter_map(|variable| map(variable, "valueFrom")) {
+    fill(container, "terminationMessagePath", "/dev/termination-log");
+    fill(container, "terminationMessagePolicy", "File");
+    container.maps_mut("ports").for_each(|port| fill(port, "protocol", "TCP"));
+    for origin in container.maps_mut("env").filter_map(|variable| map(variable, "valueFrom")) {
         field_reference(origin);
         if let Some(file) = map(origin, "fileKeyRef") {
-            truth(file, "optional", false);
+            fill(file, "optional", false);
         }
     }
     resources::round_requirements(container);
@@ -207,10 +201,10 @@ fn container(container: &mut Map) {
             for (field, value) in
                 [("timeoutSeconds", 1), ("periodSeconds", 10), ("successThreshold", 1), ("failureThreshold", 3)]
             {
-                number(probe, field, value);
+                fill(probe, field, value);
             }
             if let Some(call) = map(probe, "grpc") {
-                text(call, "service", "");
+                fill(call, "service", "");
             }
             http_get(probe);
         }
@@ -224,7 +218,7 @@ fn container(container: &mut Map) {
 
 fn http_get(handler: &mut Map) {
     if let Some(call) = map(handler, "httpGet") {
-        text(call, "path", "/");
-        text(call, "scheme", "HTTP");
+        fill(call, "path", "/");
+        fill(call, "scheme", "HTTP");
     }
 }

@@ -49,7 +49,7 @@ use fairlead_api::object::{Object, Value};
 
 use crate::check::{Cursor, ip, names};
 use crate::generic::news;
-use crate::strategy::{Cell, Context, Errors, Generation, Grace, Part, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Generation, Grace, Part, Strategy};
 
 /// Asks about each container of a spec.
 fn each_container(spec: &Cursor<'_>, mut ask: impl FnMut(&Cursor<'_>)) {
@@ -62,10 +62,6 @@ fn each_container(spec: &Cursor<'_>, mut ask: impl FnMut(&Cursor<'_>)) {
 pub(crate) struct Pod;
 
 impl Strategy for Pod {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     fn generation(&self) -> Generation {
         Generation::Spec
     }
@@ -101,9 +97,7 @@ impl Strategy for Pod {
 
     fn validate_update(&self, context: &Context<'_>, object: &Object, old: &Object) -> Errors {
         if context.part == Part::Status {
-            let mut errors = Errors::new();
-            status::updated(object, old, &mut errors);
-            return errors;
+            return Errors::of(|errors| status::updated(object, old, errors));
         }
         let mut errors = news(object, old, valid);
         let [metadata, before] = [object, old].map(|object| Cursor::field(object, "metadata"));

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 
 use fairlead_api::object::{Map, Object, Value};
 
-use crate::edit::{self, maps};
+use crate::edit;
 use crate::generic::{keep, keep_other_part};
 use crate::rule_table::occurrences;
 use crate::strategy::Part;
@@ -63,7 +63,7 @@ fn resize(object: &mut Object, old: &Object) {
         return;
     }
     for list in LISTS {
-        for (container, asked) in maps(spec, list).zip(maps(&mut asked, list)) {
+        for (container, asked) in spec.maps_mut(list).zip(asked.maps_mut(list)) {
             take(container, asked, "resources");
             take(container, asked, "resizePolicy");
         }
@@ -85,10 +85,10 @@ fn status(object: &mut Object, old: &Object) {
             status.insert(name, value.clone());
         }
     }
-    let stored = before.get("conditions").and_then(Value::as_list).unwrap_or_default();
+    let stored = before.list("conditions");
     let stored: HashMap<_, _> = identities(stored).into_iter().zip(stored).collect();
-    let sent = identities(status.get("conditions").and_then(Value::as_list).unwrap_or_default());
-    for (condition, identity) in maps(status, "conditions").zip(sent) {
+    let sent = identities(status.list("conditions"));
+    for (condition, identity) in status.maps_mut("conditions").zip(sent) {
         if let Some(generation) = stored.get(&identity).and_then(|stored| stored.at(&["observedGeneration"])) {
             edit::fill(condition, "observedGeneration", generation.clone());
         }

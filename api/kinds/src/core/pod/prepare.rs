@@ -8,7 +8,7 @@ use fairlead_api::time::{Instant, Precision};
 
 use super::annotations::APPARMOR;
 use super::quality;
-use crate::edit::{map, maps};
+use crate::edit::map;
 
 /// Annotations of the time before containers that run first had a field.
 const OLD_INIT_CONTAINERS: [&str; 4] = [
@@ -62,12 +62,12 @@ fn labels_into_selectors(spec: &mut Map, labels: &Map) {
     if let Some(affinity) = map(spec, "affinity") {
         for pods in ["podAffinity", "podAntiAffinity"] {
             let Some(pods) = map(affinity, pods) else { continue };
-            let preferred = maps(pods, "preferredDuringSchedulingIgnoredDuringExecution");
+            let preferred = pods.maps_mut("preferredDuringSchedulingIgnoredDuringExecution");
             preferred.filter_map(|each| map(each, "podAffinityTerm")).for_each(|term| join(term, labels));
-            maps(pods, "requiredDuringSchedulingIgnoredDuringExecution").for_each(|term| join(term, labels));
+            pods.maps_mut("requiredDuringSchedulingIgnoredDuringExecution").for_each(|term| join(term, labels));
         }
     }
-    maps(spec, "topologySpreadConstraints").for_each(|constraint| join(constraint, labels));
+    spec.maps_mut("topologySpreadConstraints").for_each(|constraint| join(constraint, labels));
 }
 
 fn join(place: &mut Map, labels: &Map) {
@@ -110,7 +110,7 @@ fn profiles_into_fields(spec: &mut Map, annotations: &Map) {
     }
     let whole = spec.get("securityContext").and_then(|context| context.at(&["appArmorProfile"])).cloned();
     for container in CONTAINERS {
-        for container in maps(spec, container) {
+        for container in spec.maps_mut(container) {
             let key = format!("{APPARMOR}{}", container.text("name").unwrap_or_default());
             let own = container.get("securityContext").and_then(|context| context.at(&["appArmorProfile"]));
             let profile = annotations.text(&key).filter(|_| own.is_none()).and_then(apparmor_field).map(Value::Map);
@@ -141,7 +141,7 @@ pub(super) fn disabled(fields: &mut Map, old: Option<&Map>) {
         mounts.any(|mount| mount.at(&["volumeStatus"]).is_some())
     };
     for list in STATUSES {
-        for mount in maps(status, list).flat_map(|container| maps(container, "volumeMounts")) {
+        for mount in status.maps_mut(list).flat_map(|container| container.maps_mut("volumeMounts")) {
             if mount.get("volumeStatus").is_some() && !tells_volumes(before) {
                 mount.remove("volumeStatus");
             }
@@ -162,12 +162,12 @@ fn disabled_in_spec(spec: &mut Map, old: Option<&Value>) {
     }
     for kind in ["clusterTrustBundle", "podCertificate"] {
         let had = projects(old, kind);
-        for volume in maps(spec, "volumes").filter_map(|volume| map(volume, "projected")).filter(|_| !had) {
-            maps(volume, "sources").for_each(|source| drop(source.remove(kind)));
+        for volume in spec.maps_mut("volumes").filter_map(|volume| map(volume, "projected")).filter(|_| !had) {
+            volume.maps_mut("sources").for_each(|source| drop(source.remove(kind)));
         }
     }
     for container in CONTAINERS {
-        for container in maps(spec, container) {
+        for container in spec.maps_mut(container) {
             let Some(lifecycle) = map(container, "lifecycle") else { continue };
             if lifecycle.get("stopSignal").is_some() && !stops_by_signal(old) {
                 lifecycle.remove("stopSignal");

@@ -10,7 +10,9 @@ pub(crate) use super::defaults::template as default;
 pub(crate) use super::prepare::disabled_in_template as disabled;
 use super::{annotations, spec, warnings};
 use crate::check::{Cursor, metadata};
-use crate::strategy::{Cell, Errors};
+use crate::edit::map;
+use crate::generic::keep_other_part;
+use crate::strategy::{Cell, Errors, Part};
 
 /// Complains about a template.
 pub(crate) fn valid(template: &Cursor<'_>, errors: &mut Errors) {
@@ -76,4 +78,19 @@ pub(crate) fn cells(template: &Cursor<'_>) -> [Cell; 2] {
         let text = |container: &Value| container.at(&[field]).and_then(Value::as_str).unwrap_or_default().to_owned();
         containers.iter().map(text).collect::<Vec<_>>().join(",").into()
     })
+}
+
+/// Clears a new controller's status, and what its template has of features that are off.
+pub(crate) fn prepare_create(object: &mut Object) {
+    object.fields.remove("status");
+    disabled(map(object.fields.map_entry("spec"), "template"), None);
+}
+
+/// Restores what a write to this part of a controller leaves alone.
+pub(crate) fn prepare_update(part: Part, object: &mut Object, old: &Object) {
+    keep_other_part(part, object, old);
+    if part == Part::Main {
+        let before = old.fields.get("spec").and_then(|spec| spec.at(&["template"]));
+        disabled(map(object.fields.map_entry("spec"), "template"), before);
+    }
 }

@@ -59,9 +59,7 @@ fn without_seconds(toleration: &Value) -> Vec<u8> {
     if let Some(map) = toleration.as_map_mut() {
         map.remove("tolerationSeconds");
     }
-    let mut text = Vec::new();
-    json::encode_value(&mut text, &toleration);
-    text
+    json::to_vec(&toleration)
 }
 
 fn tolerations(new: &Cursor<'_>, old: &Cursor<'_>, errors: &mut Errors) {

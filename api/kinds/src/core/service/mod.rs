@@ -41,10 +41,6 @@ impl Strategy for Service {
         }
     }
 
-    fn prepare_create(&self, _: &Context<'_>, object: &mut Object) {
-        object.fields.remove("status");
-    }
-
     fn prepare_update(&self, context: &Context<'_>, object: &mut Object, old: &Object) {
         keep_other_part(context.part, object, old);
         if context.part == Part::Main {
@@ -155,9 +151,7 @@ fn default_ingress(object: &mut Object) {
 /// What is wrong with the addresses that a service asks for, before any are allocated.
 pub fn service_addresses(object: &Object, old: Option<&Object>) -> Errors {
     let (spec, before) = (Cursor::field(object, "spec"), old.map(|old| Cursor::field(old, "spec")));
-    let mut errors = Errors::new();
-    families::addresses(&spec, before.as_ref(), &mut errors);
-    errors
+    Errors::of(|errors| families::addresses(&spec, before.as_ref(), errors))
 }
 
 /// Whether it has no address on purpose.

@@ -7,12 +7,12 @@ mod validation;
 
 use std::collections::HashSet;
 
-use fairlead_api::object::{Map, Object, Value};
+use fairlead_api::object::{Map, Object};
 
 use crate::check::{Cursor, ip, names};
 use crate::core::endpoints::first_of;
 use crate::edit;
-use crate::strategy::{Cell, Context, Errors, Generation, Strategy, Writes};
+use crate::strategy::{Cell, Context, Errors, Generation, Strategy};
 
 const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 const MANAGERS: [&str; 2] = ["endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io"];
@@ -20,22 +20,18 @@ const HOSTNAME: &str = "kubernetes.io/hostname";
 const SHOWN_MAX: usize = 3;
 
 #[derive(Debug)]
-pub(super) struct EndpointSlice;
+pub(crate) struct EndpointSlice;
 
 impl Strategy for EndpointSlice {
-    fn writes(&self) -> Writes {
-        Writes { create_on_update: false, unconditional_update: true }
-    }
-
     /// It rises with the labels too.
     fn generation(&self) -> Generation {
         Generation::Own
     }
 
     fn default(&self, object: &mut Object) {
-        for port in edit::maps(&mut object.fields, "ports") {
-            edit::text(port, "name", "");
-            edit::text(port, "protocol", "TCP");
+        for port in object.fields.maps_mut("ports") {
+            edit::fill(port, "name", "");
+            edit::fill(port, "protocol", "TCP");
         }
     }
 
@@ -52,7 +48,7 @@ impl Strategy for EndpointSlice {
                 .all(|name| edit::same(object.fields.get(name), old.fields.get(name)));
         object.set_generation(old.generation() + i64::from(!is_same));
         if !edit::same(object.fields.get("endpoints"), old.fields.get("endpoints")) {
-            let endpoints = old.fields.get("endpoints").and_then(Value::as_list).unwrap_or_default();
+            let endpoints = old.fields.list("endpoints");
             drop_topology(object, &endpoints.iter().filter_map(|each| topology_node(each.as_map()?)).collect());
         }
     }
@@ -120,7 +116,7 @@ fn topology_node(endpoint: &Map) -> Option<&str> {
 
 /// Labels are no longer written; a node that was known by one gets its field.
 fn drop_topology(object: &mut Object, known: &HashSet<&str>) {
-    for endpoint in edit::maps(&mut object.fields, "endpoints") {
+    for endpoint in object.fields.maps_mut("endpoints") {
         let node = topology_node(endpoint)
             .filter(|node| known.contains(node) && names::dns_subdomain(node, false).is_empty())
             .map(str::to_owned);

@@ -1,10 +1,11 @@
 //! An issuer's keys, as it publishes them.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use fairlead_sync::Mutex;
 use fairlead_tls::{Curve, JwsAlgorithm};
 use http::Request;
 use serde::Deserialize;
@@ -73,7 +74,7 @@ impl Keys {
 
     /// Those of the last visit.
     pub(super) fn known(&self) -> Option<Arc<Vec<PublicKey>>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).keys.clone()
+        self.state.lock().keys.clone()
     }
 
     /// Newer ones than `seen`, which another request may have fetched meanwhile; `None` when it is too soon to ask.
@@ -84,7 +85,7 @@ impl Keys {
         let asked = Instant::now();
         let _turn = self.fetching.acquire().await.map_err(Refused::because)?;
         {
-            let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut state = self.state.lock();
             if state.keys.as_ref().map(Arc::as_ptr) != seen.map(Arc::as_ptr) {
                 return Ok(state.keys.clone());
             }
@@ -94,7 +95,7 @@ impl Keys {
             }
         }
         let keys = Arc::new(self.fetched().await?);
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).keys = Some(Arc::clone(&keys));
+        self.state.lock().keys = Some(Arc::clone(&keys));
         Ok(Some(keys))
     }
 

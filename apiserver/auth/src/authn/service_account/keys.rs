@@ -1,9 +1,10 @@
 //! The keys of ServiceAccount tokens, which can be replaced while the apiserver runs, and who still uses an old one.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 
 use fairlead_apiserver_base::metrics::Access;
+use fairlead_sync::{Mutex, RwLock};
 use prometheus::IntGaugeVec;
 
 use super::{PrivateKey, PublicKey};
@@ -32,12 +33,12 @@ impl Keys {
 
     /// Applies to the next token that is signed or verified.
     pub fn replace(&self, next: KeySet) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
+        *self.0.write() = Arc::new(next);
     }
 
     /// The keys as they are now.
     pub fn current(&self) -> Arc<KeySet> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.0.read())
     }
 }
 
@@ -58,7 +59,7 @@ impl OldKeyUses {
     }
 
     pub(crate) fn record(&self, holder: &OldKeyHolder, now: i64) {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         if last.len() >= HOLDERS_MAX
             && !last.contains_key(holder)
             && let Some(oldest) = last.iter().min_by_key(|(_, at)| **at).map(|(oldest, _)| oldest.clone())
@@ -87,7 +88,7 @@ mod tests {
             uses.record(&holder(pod), now);
         }
         assert_eq!(uses.gauge.collect()[0].get_metric().len(), HOLDERS_MAX);
-        let last = uses.last.lock().unwrap();
+        let last = uses.last.lock();
         assert_eq!([0, 1, HOLDERS_MAX].map(|pod| last.contains_key(&holder(pod))), [true, false, true]);
     }
 }

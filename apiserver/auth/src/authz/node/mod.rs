@@ -8,13 +8,13 @@
 mod graph;
 mod references;
 
-use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use fairlead_api::gvk::GroupResource;
 use fairlead_api::text::quote;
 use fairlead_api::user::User;
+use fairlead_sync::RwLock;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -88,7 +88,7 @@ impl Node {
     }
 
     fn learn(&self, resource: &GroupResource, change: Change) {
-        let mut graph = self.graph.write().unwrap_or_else(PoisonError::into_inner);
+        let mut graph = self.graph.write();
         let (set, gone) = match change {
             Change::Set(object) => (vec![object], None),
             Change::Gone(object) => (Vec::new(), Some(object)),
@@ -124,7 +124,7 @@ impl Node {
         let by_rules = || if self.rules.iter().any(|rule| rule.allows(asked)) { Ok(()) } else { no("") };
         let Target::Resource(target) = &asked.target else { return by_rules() };
         let verb = &*asked.verb;
-        let graph = self.graph.read().unwrap_or_else(PoisonError::into_inner);
+        let graph = self.graph.read();
         match (&*target.group, &*target.resource) {
             ("", "secrets") => read_own(&graph, node, verb, Kind::Secret, target),
             ("", "configmaps") => read_own(&graph, node, verb, Kind::ConfigMap, target),

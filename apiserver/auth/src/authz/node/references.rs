@@ -3,7 +3,7 @@
 //! Pure. Source: k8s.io/kubernetes `pkg/api/v1/{pod,persistentvolume}/util.go`,
 //! `plugin/pkg/auth/authorizer/node/graph.go`.
 
-use fairlead_api::object::{Map, Object, Value};
+use fairlead_api::object::{Map, Object};
 
 use super::graph::Kind;
 
@@ -20,10 +20,6 @@ const SECRET_REFS: [(&str, &str); 9] = [
     ("csi", "nodeStageSecretRef"),
 ];
 
-fn maps<'m>(map: &'m Map, list: &str) -> impl Iterator<Item = &'m Map> {
-    map.list(list).iter().filter_map(Value::as_map)
-}
-
 fn name_in<'m>(map: &'m Map, path: &[&str]) -> Option<&'m str> {
     let (last, way) = path.split_last()?;
     way.iter().try_fold(map, |map, name| map.map(name))?.text(last)
@@ -37,25 +33,25 @@ pub(super) fn of_pod(pod: &Object) -> Vec<(Kind, String)> {
         found.extend(name.filter(|name| !name.is_empty()).map(|name| (kind, name.to_owned())));
     };
     add(Kind::ServiceAccount, spec.text("serviceAccountName"));
-    maps(spec, "imagePullSecrets").for_each(|secret| add(Kind::Secret, secret.text("name")));
+    spec.maps("imagePullSecrets").for_each(|secret| add(Kind::Secret, secret.text("name")));
     for container in
-        ["initContainers", "containers", "ephemeralContainers"].into_iter().flat_map(|list| maps(spec, list))
+        ["initContainers", "containers", "ephemeralContainers"].into_iter().flat_map(|list| spec.maps(list))
     {
-        for variable in maps(container, "env") {
+        for variable in container.maps("env") {
             add(Kind::Secret, name_in(variable, &["valueFrom", "secretKeyRef", "name"]));
             add(Kind::ConfigMap, name_in(variable, &["valueFrom", "configMapKeyRef", "name"]));
         }
-        for source in maps(container, "envFrom") {
+        for source in container.maps("envFrom") {
             add(Kind::Secret, name_in(source, &["secretRef", "name"]));
             add(Kind::ConfigMap, name_in(source, &["configMapRef", "name"]));
         }
     }
-    for volume in maps(spec, "volumes") {
+    for volume in spec.maps("volumes") {
         add(Kind::Secret, name_in(volume, &["secret", "secretName"]));
         add(Kind::Secret, name_in(volume, &["azureFile", "secretName"]));
         SECRET_REFS.iter().for_each(|(source, field)| add(Kind::Secret, name_in(volume, &[source, field, "name"])));
         add(Kind::ConfigMap, name_in(volume, &["configMap", "name"]));
-        for source in volume.map("projected").into_iter().flat_map(|projected| maps(projected, "sources")) {
+        for source in volume.map("projected").into_iter().flat_map(|projected| projected.maps("sources")) {
             add(Kind::Secret, name_in(source, &["secret", "name"]));
             add(Kind::ConfigMap, name_in(source, &["configMap", "name"]));
         }
@@ -66,8 +62,8 @@ pub(super) fn of_pod(pod: &Object) -> Vec<(Kind, String)> {
         }
     }
     let status = pod.fields.map("status");
-    maps(spec, "resourceClaims").for_each(|claim| add(Kind::ResourceClaim, claim.text("resourceClaimName")));
-    for claim in status.into_iter().flat_map(|status| maps(status, "resourceClaimStatuses")) {
+    spec.maps("resourceClaims").for_each(|claim| add(Kind::ResourceClaim, claim.text("resourceClaimName")));
+    for claim in status.into_iter().flat_map(|status| status.maps("resourceClaimStatuses")) {
         add(Kind::ResourceClaim, claim.text("resourceClaimName"));
     }
     add(

@@ -8,14 +8,15 @@
 mod index;
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 
 use async_trait::async_trait;
 use fairlead_api::field;
 use fairlead_api::gvk::GroupResource;
 use fairlead_api::object::Object;
 use fairlead_api::user::User;
+use fairlead_sync::RwLock;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -88,7 +89,7 @@ impl Rbac {
 
     fn learn(&self, at: usize, change: Change) {
         let (_, are_roles, of_cluster) = FOLLOWED[at];
-        let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
+        let mut index = self.index.write();
         let set = |index: &mut Index, object: &Object| match are_roles {
             true => index.set_role(object.namespace(), object.name(), Rule::read_all(&object.fields)),
             false => index.set_binding(Binding::read(object)),
@@ -113,7 +114,7 @@ impl Rbac {
             Target::Path(_) => "",
         };
         let (mut allowed, mut errors) = (None, Vec::new());
-        let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
+        let index = self.index.read();
         index.visit(&asked.user, namespace, |grant, rules| match rules {
             Ok(rules) if rules.iter().any(|rule| rule.allows(asked)) => {
                 allowed = Some(format!("RBAC: allowed by {grant}"));
@@ -135,7 +136,7 @@ impl Rbac {
     /// All rules that a user has in a namespace, and by which bindings none could be found.
     pub fn rules(&self, user: &User, namespace: &str) -> (Vec<Rule>, Vec<String>) {
         let (mut all, mut errors) = (Vec::new(), Vec::new());
-        let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
+        let index = self.index.read();
         index.visit(user, namespace, |_, rules| {
             match rules {
                 Ok(rules) => all.extend_from_slice(rules),

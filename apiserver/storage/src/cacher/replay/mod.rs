@@ -13,9 +13,10 @@ mod reader;
 mod segment;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
+use fairlead_sync::Mutex;
 use tokio::sync::watch;
 
 pub(super) use segment::Batch;
@@ -36,7 +37,7 @@ pub(super) struct Replays(Mutex<HashMap<Box<str>, Weak<Replay>>>);
 
 impl Replays {
     fn lock(&self) -> MutexGuard<'_, HashMap<Box<str>, Weak<Replay>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// The replay for a watcher. The first few scopes get their own, which reads less; the others share the whole resource's.
@@ -63,7 +64,7 @@ impl Replays {
 
     /// Has all waiting watchers look again, because the cache has loaded or stopped.
     pub(super) fn wake(&self) {
-        self.lock().values().filter_map(Weak::upgrade).for_each(|replay| replay.state().waiting.clear());
+        self.lock().values().filter_map(Weak::upgrade).for_each(|replay| replay.state.lock().waiting.clear());
     }
 }
 
@@ -98,10 +99,6 @@ impl State {
 }
 
 impl Replay {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The next changes after `position`. `None` after a wait: the caller tries the cache, and then asks again.
     ///
     /// # Cancel safety
@@ -112,7 +109,7 @@ impl Replay {
         options: &WatchOptions,
     ) -> Result<Option<Batch>, Error> {
         let mut woken = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             if let Some(batch) = state.segments.read(position, options) {
                 return Ok(Some(batch));
             }

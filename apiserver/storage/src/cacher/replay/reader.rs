@@ -36,7 +36,7 @@ pub(super) async fn run(replay: Arc<Replay>, slot: usize, position: Revision) {
         () = without_stream(&stream) => Some(Err(Error::Ended)),
     };
     let error = result.unwrap_or_else(|| Err(Error::unavailable("reading the store's watch panicked"))).err();
-    let mut state = replay.state();
+    let mut state = replay.state.lock();
     state.readers[slot] = None;
     if let Some(watchers) = state.waiting.remove(&reader.position) {
         watchers.send_replace(error.clone());
@@ -123,7 +123,7 @@ impl Reader<'_> {
     }
 
     fn is_needed(&self, advanced: Instant) -> bool {
-        let mut state = self.replay.state();
+        let mut state = self.replay.state.lock();
         let is_in_the_way = state.unserved().is_some() && advanced.elapsed() >= SILENCE_MAX;
         !is_in_the_way && state.waiting.range(self.position..).next().is_some()
     }
@@ -162,7 +162,7 @@ impl Reader<'_> {
 
     /// Adds a segment and wakes its watchers. Returns whether to read on.
     fn publish(&mut self, gathered: Gathered) -> bool {
-        let mut state = self.replay.state();
+        let mut state = self.replay.state.lock();
         if state.segments.covers(self.position) || self.replay.shared.restores().latest() != self.replay.restore {
             return false;
         }

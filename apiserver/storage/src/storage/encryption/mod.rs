@@ -18,12 +18,13 @@ mod configuration;
 mod kms;
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use fairlead_api::field;
 use fairlead_api::gvk::GroupResource;
+use fairlead_sync::RwLock;
 use futures::StreamExt as _;
 use futures::future::{join_all, ready};
 use futures::stream;
@@ -251,7 +252,7 @@ impl Encryption {
     /// What is wrong with it; all stays as it was.
     pub fn replace(&self, text: &[u8]) -> Result<(), BadFile> {
         let rules = Arc::new(Rules::read(text, &self.rules(), &self.around)?);
-        *self.rules.write().unwrap_or_else(PoisonError::into_inner) = rules;
+        *self.rules.write() = rules;
         self.files.send_replace(());
         self.around.changes.send_replace(());
         Ok(())
@@ -263,7 +264,7 @@ impl Encryption {
     }
 
     fn rules(&self) -> Arc<Rules> {
-        Arc::clone(&self.rules.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.rules.read())
     }
 }
 

@@ -7,11 +7,11 @@
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher as _};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use fairlead_etcd_client::{mvccpb, pb};
 use fairlead_stall::Stall;
+use fairlead_sync::Mutex;
 use tokio::sync::watch;
 
 use crate::storage::Revision;
@@ -98,7 +98,7 @@ impl Timeline {
 
     /// To be called before a linearizable request is sent.
     pub(super) fn sent(&self) -> Sent {
-        let seen = self.seen();
+        let seen = self.seen.lock();
         Sent { restore: seen.restore, revision: seen.revision, clock: seen.clock }
     }
 
@@ -106,7 +106,7 @@ impl Timeline {
     pub(super) fn check(&self, sent: Sent, header: Option<&pb::ResponseHeader>) {
         let Some(header) = header else { return };
         self.outage.advance();
-        let mut seen = self.seen();
+        let mut seen = self.seen.lock();
         if seen.restore != sent.restore {
             return;
         }
@@ -135,8 +135,9 @@ impl Timeline {
         put: Option<&mvccpb::KeyValue>,
     ) -> Option<Witness> {
         let is_later = |seen: &Seen, revision| seen.latest_put.as_ref().is_none_or(|known| known.revision < revision);
-        let put = put.filter(|put| is_later(&self.seen(), Revision::from_wire(put.mod_revision))).map(Witness::put);
-        let mut seen = self.seen();
+        let put =
+            put.filter(|put| is_later(&self.seen.lock(), Revision::from_wire(put.mod_revision))).map(Witness::put);
+        let mut seen = self.seen.lock();
         if seen.restore == restore {
             if revision > seen.revision {
                 seen.revision = revision;
@@ -151,7 +152,7 @@ impl Timeline {
 
     /// Reports a history that differs from the one that was read while `restore` was the latest. The store is at `revision`.
     pub(super) fn diverged(&self, restore: Restore, revision: Revision, cause: &str) {
-        let mut seen = self.seen();
+        let mut seen = self.seen.lock();
         if seen.restore == restore {
             self.restored(&mut seen, revision, cause);
         }
@@ -167,10 +168,6 @@ impl Timeline {
         let restore = Restore { count: seen.restore.count + 1, revision };
         *seen = Seen { restore, revision, ..Seen::default() };
         self.restores.send_replace(restore);
-    }
-
-    fn seen(&self) -> MutexGuard<'_, Seen> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -15,8 +15,9 @@ mod shared_watch_test;
 mod signals;
 
 use std::cmp::Reverse;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use fairlead_sync::Mutex;
 use tokio::time::Instant;
 
 use super::backend::{Backend, Update};
@@ -62,7 +63,7 @@ impl SharedWatch {
     /// The reader for a subscription that has had `current`; `None` if it has to wait for one.
     fn choose(&self, interest: &Interest, position: Revision, current: Option<Arc<Reader>>) -> Option<Arc<Reader>> {
         let scope = self.everything.as_ref().unwrap_or(&interest.scope);
-        let mut all = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.readers.lock();
         all.retain(|reader| reader.upgrade().is_some_and(|reader| reader.recent().end.is_none()));
         let running = || all.iter().filter_map(Weak::upgrade).filter(|reader| reader.reads(scope, interest.restore));
         let covers = |reader: &Arc<Reader>| reader.recent().covers(position);

@@ -1,9 +1,10 @@
 //! The task that reads one watch of the store into its recent changes, and checks that it keeps up.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use fairlead_sync::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
@@ -66,7 +67,7 @@ impl Reader {
     }
 
     pub(super) fn recent(&self) -> MutexGuard<'_, Recent> {
-        self.task.recent()
+        self.task.recent.lock()
     }
 
     pub(super) fn has_caught_up(&self) -> bool {
@@ -91,10 +92,6 @@ impl Drop for Reader {
 }
 
 impl Task {
-    fn recent(&self) -> MutexGuard<'_, Recent> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn run(self: Arc<Self>) {
         let assuming = async {
             self.stream.assume_trust(&*self.backend).await;
@@ -106,12 +103,12 @@ impl Task {
             end = recover::catching(self.read()) => end,
             () = self.check_regularly() => Some(Error::Ended),
         };
-        self.recent().end = Some(end.unwrap_or_else(|| Error::unavailable("reading the store's watch panicked")));
+        self.recent.lock().end = Some(end.unwrap_or_else(|| Error::unavailable("reading the store's watch panicked")));
         self.signals.wake_all();
     }
 
     fn open(&self) -> Box<dyn BackendWatch> {
-        let from = self.recent().position.next();
+        let from = self.recent.lock().position.next();
         let mut watch = self.backend.watch(&self.scope, from);
         self.stream.attach(&mut *watch);
         watch
@@ -148,7 +145,7 @@ impl Task {
         };
         match update {
             Some(Update::Changes(changes)) => {
-                let mut recent = self.recent();
+                let mut recent = self.recent.lock();
                 // They read only once this lock is free.
                 self.signals.wake(changes.iter().map(|change| change.key.as_str()));
                 recent.push(changes);
@@ -158,7 +155,7 @@ impl Task {
             }
             Some(Update::Progress(revision)) if self.stream.is_progress_trusted() => {
                 self.stream.got_progress();
-                self.recent().progressed(revision);
+                self.recent.lock().progressed(revision);
                 self.signals.wake_all();
             }
             None if self.stream.is_progress_trusted() => {
@@ -187,7 +184,7 @@ impl Task {
     /// which a compaction may take from the store.
     async fn is_quiet_until(&self, revision: Revision, counted: &mut Option<(Revision, usize)>) -> Result<bool, Error> {
         let summary = self.stream.summary(&*self.backend, &self.scope, revision).await?;
-        let position = self.recent().position;
+        let position = self.recent.lock().position;
         let count = match counted.filter(|(at, _)| *at == position) {
             Some((_, count)) => count,
             None => {
@@ -206,7 +203,7 @@ impl Task {
     async fn catches_up(&self, counted: &mut Option<(Revision, usize)>) -> bool {
         let (mut silence, mut target) = (Silence::default(), None);
         loop {
-            let received = || (self.recent().position, self.stream.state.monitor.bulk_bytes());
+            let received = || (self.recent.lock().position, self.stream.state.monitor.bulk_bytes());
             let before = received();
             let probed = self.backend.probe().await.map(|probed| (probed.revision, probed.sent.elapsed()));
             self.progress_wanted.notify_one();
@@ -215,7 +212,7 @@ impl Task {
                 silence = Silence::default();
                 continue;
             };
-            let position = self.recent().position;
+            let position = self.recent.lock().position;
             let revision = *target.get_or_insert(revision);
             let has_reached = position >= revision;
             // A stream that cannot tell its progress still replays while something arrives.

@@ -39,7 +39,7 @@ impl Setting {
     }
 
     fn readers(&self) -> usize {
-        self.direct.shared_watch().readers.lock().unwrap().iter().filter(|reader| reader.strong_count() > 0).count()
+        self.direct.shared_watch().readers.lock().iter().filter(|reader| reader.strong_count() > 0).count()
     }
 }
 

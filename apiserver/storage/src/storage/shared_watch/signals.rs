@@ -1,8 +1,9 @@
 //! Wakes subscriptions: all of them, or only those whose scope has changed.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use fairlead_sync::Mutex;
 use tokio::sync::watch;
 
 use crate::storage::Scope;
@@ -15,13 +16,9 @@ pub(super) struct Signals {
 }
 
 impl Signals {
-    fn scopes(&self) -> MutexGuard<'_, HashMap<String, watch::Sender<()>>> {
-        self.scopes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn listen(self: &Arc<Self>, scope: &Scope) -> Listener {
         let scope = scope.as_str().to_owned();
-        let own = self.scopes().entry(scope.clone()).or_default().subscribe();
+        let own = self.scopes.lock().entry(scope.clone()).or_default().subscribe();
         Listener { signals: Arc::clone(self), scope, all: self.all.subscribe(), own: Some(own) }
     }
 
@@ -31,7 +28,7 @@ impl Signals {
 
     /// Wakes the listeners whose scope contains one of `keys`.
     pub(super) fn wake<'k>(&self, keys: impl Iterator<Item = &'k str>) {
-        let scopes = self.scopes();
+        let scopes = self.scopes.lock();
         for key in keys {
             let prefixes = key.match_indices('/').map(|(at, _)| &key[..=at]);
             prefixes.chain([key]).filter_map(|scope| scopes.get(scope)).for_each(|it| it.send_replace(()));
@@ -62,7 +59,7 @@ impl Listener {
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        let mut scopes = self.signals.scopes();
+        let mut scopes = self.signals.scopes.lock();
         self.own = None;
         if scopes.get(&self.scope).is_some_and(watch::Sender::is_closed) {
             scopes.remove(&self.scope);

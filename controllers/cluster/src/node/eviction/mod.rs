@@ -3,7 +3,7 @@
 //! `tolerationSeconds` count for each taint from when this process first sees it on the pod's node, so a new leader starts them anew.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::cache::Key;
@@ -11,13 +11,14 @@ use fairlead_client::clock::Clock;
 use fairlead_client::controller::{Context, Error, Next, Reconciler, Writer};
 use fairlead_client::events::Recorder;
 use fairlead_client::typed::{Delta, Lister};
+use fairlead_sync::Mutex;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{Node, Pod};
 use tokio::time::Instant;
 
 use super::{ACCOUNT, mark_disrupted};
 use crate::Settings;
-use crate::support::{RecorderExt as _, lock};
+use crate::support::RecorderExt as _;
 
 mod plan;
 
@@ -61,11 +62,11 @@ impl Reconciler for TaintEviction {
 
     async fn reconcile(&self, key: &Key, writer: &Writer) -> Result<Next, Error> {
         let Some(pod) = self.pods.get(key).filter(|pod| !pod.is_terminating()) else {
-            lock(&self.countdowns).remove(key);
+            self.countdowns.lock().remove(key);
             return Ok(Next::Done);
         };
         let node_name = pod.spec().node_name();
-        let (now, running) = (Instant::now(), lock(&self.countdowns).remove(key));
+        let (now, running) = (Instant::now(), self.countdowns.lock().remove(key));
         let running = running.filter(|(uid, _)| uid == pod.uid()).map(|(_, running)| running).unwrap_or_default();
         let on = |node: &Node| plan::countdowns(&pod, node, &running, now);
         let countdowns = self.nodes.named("", node_name).map(|node| on(&node)).unwrap_or_default();
@@ -75,7 +76,7 @@ impl Reconciler for TaintEviction {
             }
             return Ok(Next::Done);
         };
-        lock(&self.countdowns).insert(key.clone(), (pod.uid().to_owned(), countdowns));
+        self.countdowns.lock().insert(key.clone(), (pod.uid().to_owned(), countdowns));
         if !left.is_zero() {
             return Ok(Next::After(left));
         }

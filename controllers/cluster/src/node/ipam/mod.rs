@@ -3,12 +3,13 @@
 //! A failed write may still take effect, so it never frees a reservation. Only the node's deletion does, or its showing other CIDRs.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use fairlead_client::cache::Key;
 use fairlead_client::controller::{Context, Error, Next, Reconciler, Writer};
 use fairlead_client::events::Recorder;
 use fairlead_client::typed::{Delta, Lister};
+use fairlead_sync::Mutex;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::Node;
 use ipnet::IpNet;
@@ -16,7 +17,7 @@ use ipnet::IpNet;
 pub(crate) use self::allocator::Allocator;
 use super::ACCOUNT;
 use crate::Settings;
-use crate::support::{RecorderExt as _, lock};
+use crate::support::RecorderExt as _;
 
 mod allocator;
 
@@ -51,13 +52,13 @@ pub(crate) async fn run(context: Context, settings: Arc<Settings>) -> Result<(),
         let node = delta.object();
         match &delta {
             Delta::Deleted(_) => {
-                let mut state = lock(&shared);
+                let mut state = shared.lock();
                 state.allocator.release(node.uid());
                 std::mem::take(&mut state.starved).into_iter().for_each(|key| queue.add(key));
             }
             Delta::Updated { old, new } if old.spec().pod_cidrs() == new.spec().pod_cidrs() => {}
             _ if node.spec().pod_cidrs().is_empty() => queue.add(delta.key()),
-            _ => lock(&shared).allocator.occupy(node.uid(), pod_cidrs(node)),
+            _ => shared.lock().allocator.occupy(node.uid(), pod_cidrs(node)),
         }
     });
     let recorder = controller.recorder("cidrAllocator");
@@ -70,7 +71,7 @@ impl Reconciler for Ipam {
     async fn reconcile(&self, key: &Key, writer: &Writer) -> Result<Next, Error> {
         let (node, cidrs) = {
             // The node is read under the lock, so that the handler of its deletion runs after the reservation and frees it.
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             let needs_cidrs = |node: &Node| node.spec().pod_cidrs().is_empty() && !node.is_terminating();
             let Some(node) = self.nodes.get(key).filter(|node| needs_cidrs(node)) else { return Ok(Next::Done) };
             let Some(cidrs) = state.allocator.reserve(node.uid()) else {

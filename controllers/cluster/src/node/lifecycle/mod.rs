@@ -3,7 +3,7 @@
 //! A periodic pass over the caches feeds [`Monitor`] and writes nothing. All writes happen under the key of their node.
 
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::clock::Clock;
@@ -12,6 +12,7 @@ use fairlead_client::events::Recorder;
 use fairlead_client::rest::{ListOptions, Selection};
 use fairlead_client::typed::{Api, Delta, Lister};
 use fairlead_client::workqueue::Queue;
+use fairlead_sync::Mutex;
 use fairlead_typed::coordination_v1::Lease;
 use fairlead_typed::core_v1::{Node, Pod};
 use tokio::time::Instant;
@@ -19,7 +20,7 @@ use tokio::time::Instant;
 use self::monitor::{Heartbeat, Monitor};
 use super::ACCOUNT;
 use crate::Settings;
-use crate::support::{RecorderExt as _, lock};
+use crate::support::RecorderExt as _;
 
 mod monitor;
 mod plan;
@@ -121,13 +122,13 @@ impl Reconciler for Lifecycle {
             Work::Monitor => {
                 let heartbeat =
                     |node: &Node| Heartbeat::of(node, self.leases.named(LEASE_NAMESPACE, node.name()).as_deref());
-                let due = lock(&self.monitor).observe(&self.nodes.list(), heartbeat, Instant::now());
+                let due = self.monitor.lock().observe(&self.nodes.list(), heartbeat, Instant::now());
                 due.into_iter().for_each(|name| self.queue.add(Work::Node(name)));
                 self.queue.add(Work::Admit);
                 Ok(Next::After(self.period))
             }
             Work::Admit => {
-                let (admitted, wait) = lock(&self.monitor).admit(Instant::now());
+                let (admitted, wait) = self.monitor.lock().admit(Instant::now());
                 admitted.into_iter().for_each(|name| self.queue.add(Work::Node(name)));
                 Ok(wait.map_or(Next::Done, Next::After))
             }
@@ -139,12 +140,12 @@ impl Reconciler for Lifecycle {
 impl Lifecycle {
     async fn reconcile_node(&self, name: &str, writer: &Writer) -> Result<(), Error> {
         let Some(node) = self.nodes.named("", name) else { return Ok(()) };
-        let is_silent = lock(&self.monitor).is_silent(&node, Instant::now());
+        let is_silent = self.monitor.lock().is_silent(&node, Instant::now());
         if is_silent && self.confirm_silence(name, writer).await? {
             // The event of that write queues the node again.
             return Ok(());
         }
-        let eviction = lock(&self.monitor).eviction(&node);
+        let eviction = self.monitor.lock().eviction(&node);
         let patched = match plan::with_taints_and_labels(&node, eviction, self.clock.now()) {
             Some(new) => writer.patch(&*node, &new).await.map(drop),
             None => Ok(()),
@@ -159,7 +160,7 @@ impl Lifecycle {
         // The Lease is read last: the write fails if the Node has changed meanwhile, but not if the Lease has.
         let selection = Selection { fields: format!("metadata.name={name}"), ..Selection::default() };
         let lease = self.live_leases.list(&ListOptions { selection, ..ListOptions::default() }).await?.pop();
-        let is_silent = lock(&self.monitor).confirm(&node, Heartbeat::of(&node, lease.as_ref()), Instant::now());
+        let is_silent = self.monitor.lock().confirm(&node, Heartbeat::of(&node, lease.as_ref()), Instant::now());
         if !is_silent || plan::is_unknown(&node) {
             return Ok(false);
         }
@@ -172,7 +173,7 @@ impl Lifecycle {
         let status = plan::unready_status(node);
         let mut pods = if status.is_some() { self.pods.on_node(node.name()) } else { Vec::new() };
         {
-            let mut monitor = lock(&self.monitor);
+            let mut monitor = self.monitor.lock();
             let marked = monitor.marked_pods(node, Instant::now());
             pods.retain(|pod| pod.is_ready() && !marked.contains(pod.uid()));
         }
@@ -184,7 +185,7 @@ impl Lifecycle {
             match writer.update_status(&plan::not_ready(&pod, self.clock.now())).await {
                 Ok(_) => {
                     self.recorder.warning(&pod, "NodeNotReady", "Node is not ready");
-                    lock(&self.monitor).marked_pods(node, Instant::now()).insert(pod.uid().to_owned());
+                    self.monitor.lock().marked_pods(node, Instant::now()).insert(pod.uid().to_owned());
                 }
                 Err(error) if error.is_not_found() => {}
                 Err(error) => result = Err(error.into()),

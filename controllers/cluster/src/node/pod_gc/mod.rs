@@ -1,7 +1,7 @@
 //! The pod garbage collector: force-deletes pods that no kubelet will remove, and the oldest finished pods when there are too many.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::clock::Clock;
@@ -9,13 +9,13 @@ use fairlead_client::controller::{Context, Error, Next, Reconciler, Writer};
 use fairlead_client::rest::{self, DeleteOptions};
 use fairlead_client::typed::{Cached, Lister};
 use fairlead_errors::chain;
+use fairlead_sync::Mutex;
 use fairlead_typed::core_v1::{Node, Pod};
 use futures::StreamExt as _;
 use tokio::time::Instant;
 
 use super::mark_disrupted;
 use crate::Settings;
-use crate::support::lock;
 
 mod plan;
 
@@ -54,7 +54,7 @@ impl Reconciler for PodGc {
     async fn reconcile(&self, _: &&'static str, writer: &Writer) -> Result<Next, Error> {
         let mut garbage = plan::garbage(self.pods.list(), |name| self.nodes.named("", name), self.threshold);
         {
-            let mut since = lock(&self.missing_since);
+            let mut since = self.missing_since.lock();
             since.retain(|name, _| garbage.orphaned.contains_key(name));
             garbage
                 .orphaned

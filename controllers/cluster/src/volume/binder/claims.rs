@@ -8,7 +8,7 @@ use fairlead_typed::core_v1::{PersistentVolume, PersistentVolumeClaim};
 use fairlead_typed::storage_v1::StorageClass;
 
 use super::{AVAILABLE_BY_CLASS, Binder, VOLUMES_BY_CLAIM, plan, save, set_phase};
-use crate::support::{RecorderExt as _, lock};
+use crate::support::RecorderExt as _;
 use crate::volume::pods_using;
 
 /// The scheduler sets this on a claim that is to be provisioned for its first consumer.
@@ -47,7 +47,7 @@ impl Binder {
         }
         let volume = save(writer, old, plan::bound_volume(old, claim)).await?;
         if old.spec().claim_ref().is_none() {
-            lock(&self.taken).insert(old.name().to_owned(), old.resource_version().to_owned());
+            self.taken.lock().insert(old.name().to_owned(), old.resource_version().to_owned());
         }
         let volume = set_phase(writer, volume, "Bound", "").await?;
         let claim = save(writer, claim, plan::bound_claim(claim, &volume)).await?;
@@ -92,7 +92,7 @@ impl Binder {
         // With delayed binding the scheduler chooses, by reserving a volume.
         if found.is_none() && !is_delayed {
             let mut available = self.volumes.indexed(&AVAILABLE_BY_CLASS, class_name);
-            let taken = lock(&self.taken);
+            let taken = self.taken.lock();
             available
                 .retain(|volume| taken.get(volume.name()).is_none_or(|version| version != volume.resource_version()));
             found = plan::best_available(available, claim);

@@ -9,7 +9,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_client::cache::Key;
@@ -17,13 +17,13 @@ use fairlead_client::controller::{Context, Error, Next, Reconciler, Writer};
 use fairlead_client::events::Recorder;
 use fairlead_client::typed::{Delta, Index, Lister};
 use fairlead_client::workqueue::Queue;
+use fairlead_sync::Mutex;
 use fairlead_typed::core_v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use fairlead_typed::storage_v1::StorageClass;
 
 use self::recycler::Recycler;
 use crate::Settings;
 use crate::settings::VolumeSettings;
-use crate::support::lock;
 
 mod claims;
 mod plan;
@@ -106,7 +106,7 @@ pub(crate) async fn run(context: Context, settings: Arc<Settings>) -> Result<(),
     let (lister, unused) = (volumes.clone(), unused_claims.clone());
     controller.watch::<PersistentVolumeClaim>(move |delta, queue| {
         if matches!(delta, Delta::Deleted(_)) && delta.object().spec().volume_name().is_empty() {
-            let mut unused = lock(&unused);
+            let mut unused = unused.lock();
             unused.truncate(UNUSED_CLAIMS_MAX - 1);
             unused.push_front(delta.object().uid().to_owned());
         }

@@ -7,7 +7,7 @@ use fairlead_typed::core_v1::{PersistentVolume, PersistentVolumeClaim};
 
 use super::plan::is_released;
 use super::{Binder, CLAIMS_BY_VOLUME, Work, plan, recycler, save, set_phase};
-use crate::support::{RecorderExt as _, lock};
+use crate::support::RecorderExt as _;
 
 /// The reason in the status, and of the event, of a volume that lacks its claim and is not released.
 const KEPT: &str = "VolumeKept";
@@ -25,7 +25,7 @@ impl Binder {
     pub(super) async fn reconcile_volume(&self, name: &str, writer: &Writer) -> Result<Next, Error> {
         let cached = self.volumes.named("", name);
         let version = cached.as_ref().map(|volume| volume.resource_version());
-        lock(&self.taken).retain(|each, taken_at| each != name || version == Some(taken_at.as_str()));
+        self.taken.lock().retain(|each, taken_at| each != name || version == Some(taken_at.as_str()));
         if let Some(stale) = self.recycler_pod(name).filter(|pod| !recycler::is_current(pod, cached.as_deref())) {
             if !stale.is_terminating() {
                 writer.delete(&*stale).await?;
@@ -79,7 +79,7 @@ impl Binder {
             return !claims.any(|claim| plan::is_bind_completed(&claim) && claim.uid() != claim_uid);
         }
         let is_provisioned = volume.annotation(plan::PROVISIONED_BY).is_some();
-        is_released(volume) || is_provisioned && lock(&self.unused_claims).iter().any(|uid| uid == claim_uid)
+        is_released(volume) || is_provisioned && self.unused_claims.lock().iter().any(|uid| uid == claim_uid)
     }
 
     async fn keep(&self, mut volume: PersistentVolume, claim: &Key, writer: &Writer) -> Result<(), Error> {

@@ -1,9 +1,8 @@
 //! URLs and paths with nginx's variables. No I/O.
 
+use fairlead_api::text::percent_encode;
 use http::{Method, Uri};
 use regex::bytes::Captures;
-
-use crate::path::encode;
 
 /// A request as the client has sent it.
 #[derive(Default)]
@@ -31,16 +30,19 @@ impl Variables<'_> {
             "scheme" | "pass_access_scheme" => self.scheme().into(),
             "host" => self.host.into(),
             "http_host" | "best_http_host" => self.authority.into(),
-            "request_method" => encode(self.method.as_str().as_bytes(), b""),
+            "request_method" => percent_encode(self.method.as_str(), b""),
             "request_uri" => self.request_uri().into(),
-            "escaped_request_uri" => encode(self.request_uri().as_bytes(), b""),
+            "escaped_request_uri" => percent_encode(self.request_uri(), b""),
             "uri" => self.uri.path().into(),
             "args" | "query_string" => self.uri.query().unwrap_or("").into(),
             "is_args" => self.uri.query().map_or("", |_| "?").into(),
             _ => {
                 let index = name.parse().ok()?;
                 let group = self.groups.as_ref().and_then(|groups| groups.get(index));
-                encode(group.map_or(&[], |it| it.as_bytes()), if is_in_query { b"/:@,=" } else { b"/:@,=!$&'()*+;" })
+                percent_encode(
+                    group.map_or(&[][..], |it| it.as_bytes()),
+                    if is_in_query { b"/:@,=" } else { b"/:@,=!$&'()*+;" },
+                )
             }
         })
     }

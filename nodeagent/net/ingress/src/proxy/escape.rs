@@ -5,11 +5,12 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use fairlead_http::Stream;
+use fairlead_sync::Mutex;
 use http::HeaderMap;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -118,7 +119,7 @@ impl Framing {
     /// `length` is `None` for a chunked body.
     pub(crate) fn announce(&self, headers: &HeaderMap, length: Option<u64>) {
         if super::headers::upgrade(headers).is_none() {
-            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = length.map_or(Part::ChunkSize(0), Part::Body);
+            *self.0.lock() = length.map_or(Part::ChunkSize(0), Part::Body);
         }
     }
 }
@@ -171,7 +172,7 @@ impl Escaping {
 
     fn pass(&mut self, bytes: &[u8]) -> usize {
         if self.part == Part::AfterHead {
-            self.part = std::mem::take(&mut self.framing.0.lock().unwrap_or_else(PoisonError::into_inner));
+            self.part = std::mem::take(&mut self.framing.0.lock());
         }
         self.part.pass(bytes)
     }

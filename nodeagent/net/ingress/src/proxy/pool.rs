@@ -9,11 +9,12 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use fairlead_http::client::{self, Driver, Http1Sender, Http2Sender};
 use fairlead_http::{Body, Stream};
+use fairlead_sync::Mutex;
 use futures::future::Either;
 use http::{Request, Response, StatusCode, Version};
 use hyper::body::{Body as _, Incoming};
@@ -107,7 +108,7 @@ impl Lease {
 
     /// Returns the connection to its pool, after the end of the response.
     pub(super) fn release(self) {
-        let mut state = self.pool.state();
+        let mut state = self.pool.state.lock();
         let now = state.now;
         let idle = state.idle.entry(self.destination).or_default();
         if idle.len() < IDLE_MAX {
@@ -153,15 +154,11 @@ impl Pool {
         Pool { state: Mutex::default(), permits }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Closes idle connections in time. Never returns.
     pub(super) async fn keep_sweeping(&self) {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
-            let mut state = self.state();
+            let mut state = self.state.lock();
             state.now += 1;
             let now = state.now;
             state.idle.retain(|_, idle| {
@@ -175,7 +172,7 @@ impl Pool {
     fn permit(&self) -> Result<OwnedSemaphorePermit, StatusCode> {
         self.permits.clone().try_acquire_owned().map_err(|_| {
             // This frees permits for the next requests.
-            self.state().idle.clear();
+            self.state.lock().idle.clear();
             StatusCode::SERVICE_UNAVAILABLE
         })
     }
@@ -201,7 +198,7 @@ impl Pool {
             stream = dial => stream?,
             () = backend.avoided(address) => return Err(abortable::unreachable()),
         };
-        self.state().unreachable.remove(&address);
+        self.state.lock().unreachable.remove(&address);
         Ok(stream)
     }
 
@@ -236,7 +233,7 @@ impl Pool {
         if error.kind() == io::ErrorKind::TimedOut {
             backend.note_timeout();
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let now = state.now;
         if state.unreachable.insert(address, now).is_none() {
             tracing::warn!(%address, %error, "ingress failed to connect to an endpoint");
@@ -251,7 +248,7 @@ impl Pool {
     ) -> Option<(Stream, OwnedSemaphorePermit)> {
         let (permit, mut tried) = (self.permit().ok()?, Vec::new());
         while tried.len() < ATTEMPTS_MAX {
-            let address = self.state().choose(backend, &tried)?;
+            let address = self.state.lock().choose(backend, &tried)?;
             match self.dial(backend, address, transport, false).await {
                 Ok(stream) => return Some((stream, permit)),
                 Err(error) => self.avoid(backend, address, &error),
@@ -306,7 +303,7 @@ impl Pool {
         let (mut tried, mut repeats) = (Vec::new(), if is_repeatable { REPEATS_MAX } else { 0 });
         for _ in 0..ATTEMPTS_MAX {
             let (address, pooled) = {
-                let mut state = self.state();
+                let mut state = self.state.lock();
                 let preferred = preferred.and_then(|it| backend.or_stand_in(it));
                 let preferred = preferred.filter(|it| !tried.contains(it) && !state.unreachable.contains_key(it));
                 let Some(address) = preferred.or_else(|| state.choose(backend, &tried)) else {
@@ -367,7 +364,7 @@ impl Pool {
             };
             if was_pooled {
                 // The endpoint has probably closed its other idle connections too.
-                self.state().idle.remove(&destination(address));
+                self.state.lock().idle.remove(&destination(address));
             } else {
                 tried.push(address);
             }
@@ -387,7 +384,7 @@ mod tests {
         let pool = Pool::new(Arc::new(Semaphore::new(1)));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         std::thread::scope(|scope| {
-            let state = pool.state();
+            let state = pool.state.lock();
             let opening = scope.spawn(|| runtime.block_on(pool.open(&backend, &Transport::default())).is_some());
             while pool.permits.available_permits() > 0 {
                 std::thread::yield_now();

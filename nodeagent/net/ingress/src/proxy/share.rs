@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use fairlead_sync::Mutex;
 use http::StatusCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -31,7 +32,7 @@ impl Shares {
             IpAddr::V6(address) if !is_proxy => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
             _ => address,
         };
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         if let Some(share) = all.get(&key).and_then(Weak::upgrade) {
             return (Arc::strong_count(&share) <= most).then_some(share);
         }

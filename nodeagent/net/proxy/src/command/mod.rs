@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use fairlead_client::controller::Context;
 use fairlead_client::rest::{self, Client};
+use fairlead_component::serve_plain;
 use http::{Response, StatusCode};
 use tokio_util::sync::CancellationToken;
 
@@ -113,7 +114,7 @@ async fn port(address: Option<SocketAddr>, is_fatal: bool, respond: impl Fn(&str
     let Some(address) = address else { return std::future::pending().await };
     loop {
         match server::listen(address).map_err(|error| failed(&format!("listen on {address}"), &error)) {
-            Ok(listener) => server::serve(listener, |_| true, &respond).await,
+            Ok(listener) => serve_plain(listener, |_| true, &respond).await,
             Err(error) if is_fatal => return error,
             Err(error) => tracing::error!("{error}; retrying"),
         }

@@ -11,12 +11,13 @@
 mod envelope;
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use fairlead_client::kms::{BadEndpoint, DecryptRequest, EncryptRequest, Error, Plugin, StatusResponse};
 use fairlead_proto::kms::{DekSourceType, EncryptedObject};
+use fairlead_sync::Mutex;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
@@ -83,10 +84,6 @@ impl fmt::Debug for Service {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Objects are sealed alike if the service turned their seeds with the same key.
 fn seal_id(prefix: &[u8], object: &EncryptedObject) -> SealId {
     let ty = object.encrypted_dek_source_type.to_le_bytes();
@@ -127,7 +124,7 @@ impl Service {
 
     /// What is wrong with it.
     pub(super) fn health(&self) -> Result<(), String> {
-        lock(&self.health).clone()
+        self.health.lock().clone()
     }
 
     /// Asks for its status now. If it is healthy, the seeds that it failed to decrypt are asked for again when they are next needed.
@@ -148,7 +145,7 @@ impl Service {
         loop {
             let looked = self.look().await;
             let name = &self.settings.name;
-            let was = std::mem::replace(&mut *lock(&self.health), looked.clone());
+            let was = std::mem::replace(&mut *self.health.lock(), looked.clone());
             match &looked {
                 Ok(()) if was.is_err() => tracing::info!(name, "KMS provider is healthy"),
                 Ok(()) => {}
@@ -313,7 +310,7 @@ impl Service {
                 error,
                 "KMS provider failed to decrypt a data encryption key; objects that use it are unreadable"
             );
-            let mut locked = lock(&self.locked);
+            let mut locked = self.locked.lock();
             if locked.len() < LOCKED_MAX && !locked.contains(&head) {
                 locked.push(head);
             }
@@ -327,7 +324,7 @@ impl Service {
 
     /// Asks again for what could not be turned back, and tells everybody if something has come of it.
     async fn try_again(&self) {
-        let locked = std::mem::take(&mut *lock(&self.locked));
+        let locked = std::mem::take(&mut *self.locked.lock());
         let mut has_opened = false;
         for head in locked {
             has_opened |= self.look_up(envelope::name(&head), head).await;
