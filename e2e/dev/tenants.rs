@@ -98,8 +98,7 @@ fn a_tenant_gets_access_to_the_nodes_only_from_an_administrator() {
     let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": pod});
     let deployment =
         object("apps/v1", "Deployment", &json!({"selector": {"matchLabels": {"a": "b"}}, "template": template}));
-    let service = object("v1", "Service", &json!({"ports": [{"port": 7001}], "externalIPs": ["192.0.2.1"]}));
-    let all = [object("v1", "Pod", &pod), deployment.clone(), service];
+    let all = [object("v1", "Pod", &pod), deployment.clone()];
     let assert_refused = |line: &str, input: &str| {
         let error = cluster.run(TENANT, line, input).unwrap_err();
         assert!(error.contains("pod-security.kubernetes.io/enforce=privileged"), "{line}: {error}");
@@ -127,6 +126,34 @@ fn a_tenant_gets_access_to_the_nodes_only_from_an_administrator() {
             cluster.run(TENANT, "apply --server-side --force-conflicts -f -", object).is_ok()
         });
     }
+}
+
+/// A tenant may add `field` to an ordinary object only once the namespace has the label. An administrator always may.
+fn assert_needs_the_label(kind: &str, ordinary: &Value, field: &str, value: Value) {
+    const CREATE: &str = "create --dry-run=server -f -";
+    let Some(cluster) = Cluster::start(&["--runtime=fake", "--nodes=0"]) else { return };
+    let mut spec = ordinary.clone();
+    spec[field] = value;
+    let beyond = object("v1", kind, &spec);
+    cluster.run(TENANT, CREATE, &object("v1", kind, ordinary)).unwrap();
+    cluster.run(ADMIN, CREATE, &beyond).unwrap();
+    for line in ["create -f -", "apply --server-side -f -"] {
+        let error = cluster.run(TENANT, line, &beyond).unwrap_err();
+        assert!(error.contains("pod-security.kubernetes.io/enforce=privileged"), "{line}: {error}");
+    }
+    cluster.admin("label namespace shop pod-security.kubernetes.io/enforce=privileged");
+    until("the label allows it", || cluster.run(TENANT, "create -f -", &beyond).is_ok());
+}
+
+#[test]
+fn a_tenant_cannot_give_a_service_the_address_of_a_node() {
+    assert_needs_the_label("Service", &json!({"ports": [{"port": 7001}]}), "externalIPs", json!(["192.0.2.1"]));
+}
+
+/// A NetworkPolicy cannot tell such a pod from the ingress proxy.
+#[test]
+fn a_tenant_cannot_put_a_pod_on_the_network_of_its_node() {
+    assert_needs_the_label("Pod", &json!({"containers": [{"name": "c", "image": IMAGE}]}), "hostNetwork", json!(true));
 }
 
 #[test]
@@ -182,6 +209,26 @@ fn the_tenant_of_a_new_namespace_reads_nothing_of_the_old_one() {
         assert!(read(TENANT, "get", &query).contains("before the namespace"), "{name}");
     }
     assert!(first_event(TENANT, &format!("{watch}={}", created - 1)).contains(r#""name":"own""#));
+
+    // An object that has outlived its namespace is in the tenant's lists, so no watch may leave it out.
+    let stuck =
+        json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "stuck", "finalizers": ["a.test/b"]}});
+    cluster.run(ADMIN, "create -f -", &stuck.to_string()).unwrap();
+    cluster.admin("delete namespace shop --wait=false");
+    cluster.admin("wait namespace/shop --for=condition=NamespaceFinalizersRemaining --timeout=120s");
+    let finalized = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}).to_string();
+    cluster.run(ADMIN, "replace --validate=false --raw /api/v1/namespaces/shop/finalize -f -", &finalized).unwrap();
+    until("it is gone", || cluster.admin("get namespace shop --ignore-not-found").is_empty());
+    cluster.let_shop("ann");
+    let list: Value = serde_json::from_str(&read(TENANT, "get", "")).unwrap();
+    assert!(list.to_string().contains(r#""name":"stuck""#));
+    cluster.create_secret("newest");
+    for name in ["newest", "stuck", "never"] {
+        let query = format!("{watch}={}&fieldSelector=metadata.name={name}", created - 1);
+        assert!(first_event(TENANT, &query).contains("before the namespace"), "{name}");
+    }
+    let listed = list["metadata"]["resourceVersion"].as_str().unwrap();
+    assert!(first_event(TENANT, &format!("{watch}={listed}&fieldSelector=metadata.name=newest")).contains("ADDED"));
 }
 
 #[test]

@@ -32,8 +32,7 @@ use super::parameters::ReadOptions;
 use super::sent::Sent;
 use super::show::{Held, Showing};
 use super::table::{self, Frame, Include};
-use super::tenancy::Tenancy;
-use super::{Ask, gzip_stream};
+use super::{Ask, gzip_stream, tenancy};
 use crate::metrics::Labels;
 use crate::registry::views::{self, View};
 use crate::server::SendLimit;
@@ -61,7 +60,16 @@ pub(crate) async fn watch(ask: &Ask, definition: &Definition) -> Result<Response
         .seconds
         .map_or_else(|| life(ask.api.watch_life_min, ask.api.stores.world().random()), Duration::from_secs);
     let deadline = Instant::now() + life.min(LIFE_MAX);
+    let mut refusal = None;
     let (from, asked) = match (options.version, options.initial_events) {
+        (Asked::At(version), None | Some(false)) => {
+            let asked = Revision::new(version.get());
+            let start = tenancy::watch_start(ask, &showing.store, &place, asked).await.unwrap_or_else(|status| {
+                refusal = Some(if status.code == 410 { status } else { not_ready() });
+                asked
+            });
+            (WatchFrom::After(start), version.get())
+        }
         (Asked::At(version), _) => (WatchFrom::After(Revision::new(version.get())), version.get()),
         (_, Some(false)) => (WatchFrom::After(showing.store.revision(&place).await?), 0),
         (Asked::Unset, _) => (WatchFrom::MostRecent, 0),
@@ -81,8 +89,7 @@ pub(crate) async fn watch(ask: &Ask, definition: &Definition) -> Result<Response
     let labels = Labels::of(&ask.method, &ask.info, "");
     let is_past_state = !has_end && matches!(from, WatchFrom::After(_));
     let watching = Watching {
-        tenancy: Tenancy::of(ask).filter(|_| is_past_state && asked > 0),
-        has_begun: false,
+        refusal,
         watch,
         showing,
         include,
@@ -125,9 +132,8 @@ fn life(least: Duration, random: u128) -> Duration {
 /// A watch that is being served.
 struct Watching {
     watch: Box<dyn Watch>,
-    /// Until a watch that resumes has reached the present namespace. All later changes are of that one.
-    tenancy: Option<Tenancy>,
-    has_begun: bool,
+    /// Its only event, if it may not begin where it has asked to.
+    refusal: Option<Status>,
     showing: Showing,
     include: Include,
     has_told_columns: bool,
@@ -144,32 +150,11 @@ struct Watching {
 
 impl Watching {
     async fn next(mut self: Box<Self>) -> Option<(Result<Bytes, Infallible>, Box<Self>)> {
-        let refusal = |status: Status| if status.code == 410 { status } else { not_ready() };
-        if !std::mem::replace(&mut self.has_begun, true)
-            && let Some(tenancy) = self.tenancy.take()
-        {
-            let begins_in_present = Box::pin(tenancy.begins_in_present(Revision::new(self.asked))).await;
-            match begins_in_present {
-                Ok(is_present) => self.tenancy = (!is_present).then_some(tenancy),
-                Err(status) => return self.fail(&refusal(status)),
-            }
+        if let Some(status) = self.refusal.take() {
+            return self.fail(&status);
         }
         while !self.is_over {
-            let event = self.event().await?;
-            if let Ok(Event::Added(object) | Event::Modified(object) | Event::Deleted(object)) = &event
-                && let Some(tenancy) = self.tenancy.take()
-            {
-                let is_present = Box::pin(tenancy.is_present_change(object.revision)).await;
-                match is_present {
-                    Ok(true) => {}
-                    Ok(false) => {
-                        self.tenancy = Some(tenancy);
-                        continue;
-                    }
-                    Err(status) => return self.fail(&refusal(status)),
-                }
-            }
-            match event {
+            match self.event().await? {
                 Ok(Event::Bookmark { .. }) if !self.has_bookmarks => {}
                 Ok(event) => match self.encode(&event) {
                     Ok(bytes) => {
