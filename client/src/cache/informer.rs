@@ -1,7 +1,8 @@
 //! The objects of one resource, kept as the server has them, and news of them for any number of readers.
 //!
 //! One task ([`Informer::run`]) applies what the reflector brings, whole and in order, and puts the difference into each reader's
-//! queue. Nothing in it waits for a reader. Source: client-go `tools/cache/shared_informer.go`.
+//! queue. It waits for no reader, except one of [`Informer::every_change`] whose queue is full.
+//! Source: client-go `tools/cache/shared_informer.go`.
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
@@ -25,6 +26,8 @@ use crate::rest::{Api, Event, Selection};
 
 /// How many differences a reader of [`Informer::every_change`] may be behind, besides those of two lists.
 const BEHIND_MAX: usize = 65_536;
+/// How often an informer repeats that it waits for such a reader.
+const PAUSE_REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What an informer keeps, and how.
 #[derive(Debug)]
@@ -98,6 +101,8 @@ struct Readers {
 struct Mailbox {
     letters: Mutex<Letters>,
     arrived: Notify,
+    /// Tells the informer that the reader has caught up, or is gone.
+    emptied: Notify,
 }
 
 #[derive(Default)]
@@ -108,8 +113,8 @@ struct Letters {
     unjoined: VecDeque<(Delta, bool)>,
     /// The most differences that one change has brought.
     largest_list: usize,
-    /// Whether the reader has fallen too far behind. Nothing is kept for it then.
-    has_overflowed: bool,
+    /// From when the reader falls too far behind until it has caught up.
+    is_full: bool,
     fifo: DeltaFifo,
     /// The place behind the last object of the first complete state.
     first_state_end: Option<u64>,
@@ -149,7 +154,7 @@ impl Informer {
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => break,
-                change = reflector.next() => self.shared.apply(change),
+                change = self.shared.next_change(&mut reflector) => self.shared.apply(change),
             }
             let revision = reflector.resource_version().parse().unwrap_or_default();
             self.shared.progress.send_modify(|progress| {
@@ -217,8 +222,8 @@ impl Informer {
     /// Use it to keep something up to date that is computed from a [`Lister`]. A lister can be ahead of the reader, and show a
     /// state that joining would hide: an object that came and went, or a field that changed and changed back.
     ///
-    /// A reader that falls more than 65,536 changes behind panics in [`Changes::next`]: what it has computed can no longer be
-    /// brought up to date, so it has to start again.
+    /// If the reader falls more than 65,536 changes behind, the cache stands still until it has caught up, and then goes on as
+    /// after a broken connection. So keep reading, also while other work fails, or drop the stream.
     pub fn every_change(&self) -> Changes {
         self.subscribe(None, true)
     }
@@ -251,6 +256,20 @@ impl Shared {
         (self.trim)(&mut object);
         object.fields.compact();
         Arc::new(object)
+    }
+
+    /// Takes no change while a reader's queue is full: a lister would show a state of which that reader cannot be told.
+    async fn next_change(&self, reflector: &mut Reflector) -> Change {
+        while let Some(mailbox) = self.full_mailbox() {
+            tracing::warn!(resource = %self.api.resource().name, "the cache stands still until a slow reader has caught up");
+            reflector.close_stream();
+            drop(tokio::time::timeout(PAUSE_REPORT_INTERVAL, mailbox.emptied.notified()).await);
+        }
+        reflector.next().await
+    }
+
+    fn full_mailbox(&self) -> Option<Arc<Mailbox>> {
+        self.readers.lock().mailboxes.iter().find(|mailbox| mailbox.letters.lock().is_full).cloned()
     }
 
     fn apply(&self, change: Change) {
@@ -366,10 +385,7 @@ impl Letters {
             self.unjoined.push_back((delta, is_first));
         }
         self.largest_list = self.largest_list.max(self.unjoined.len() - before);
-        self.has_overflowed |= self.unjoined.len() > BEHIND_MAX + 2 * self.largest_list;
-        if self.has_overflowed {
-            self.unjoined = VecDeque::new();
-        }
+        self.is_full |= self.unjoined.len() > BEHIND_MAX + 2 * self.largest_list;
     }
 
     fn pop(&mut self) -> Option<Delta> {
@@ -384,7 +400,7 @@ impl Letters {
 /// News for one reader, at its own speed.
 ///
 /// A reader that is slow finds the differences of an object joined into one; what waits for it is never more than it knows of
-/// or could know of, apart from the differences that [`Informer::every_change`] keeps. It costs the others nothing.
+/// or could know of, and it costs the others nothing. A reader of [`Informer::every_change`] is the exception to both.
 /// See [`Informer`] for what is promised.
 pub struct Changes {
     shared: Arc<Shared>,
@@ -402,17 +418,15 @@ impl fmt::Debug for Changes {
 impl Changes {
     /// The next difference; `None` when the informer has ended and all is told.
     ///
-    /// # Panics
-    /// If this reader of [`Informer::every_change`] has fallen too far behind.
-    ///
     /// # Cancel safety
     /// Nothing is lost when the future is dropped.
     pub async fn next(&mut self) -> Option<Delta> {
         loop {
             {
                 let mut letters = self.mailbox.letters.lock();
-                let resource = &self.shared.api.resource().name;
-                assert!(!letters.has_overflowed, "a reader of {resource} fell more than {BEHIND_MAX} changes behind");
+                if letters.unjoined.len() <= 1 && std::mem::take(&mut letters.is_full) {
+                    self.mailbox.emptied.notify_one();
+                }
                 // To ask for the next is to be done with the last.
                 if letters.is_first_state_taken() {
                     self.synced.send_if_modified(|synced| !std::mem::replace(synced, true));
@@ -453,6 +467,7 @@ impl Changes {
 impl Drop for Changes {
     fn drop(&mut self) {
         self.shared.readers.lock().mailboxes.retain(|mailbox| !Arc::ptr_eq(mailbox, &self.mailbox));
+        self.mailbox.emptied.notify_one();
     }
 }
 
@@ -529,7 +544,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_change_hides_no_state_and_fails_beyond_its_limit() {
+    async fn every_change_hides_no_state() {
         const PODS: Resource = Resource::namespaced("", "v1", "pods", "Pod");
         let informer = Informer::new(Server::new([PODS]).client(1).api(&PODS), InformerOptions::default());
         let pod = |name: &str, version: usize| {
@@ -548,20 +563,48 @@ mod tests {
         assert!(matches!(every.next().await, Some(Delta::Added(pod)) if pod.name() == "b"));
         assert!(*every.synced().borrow());
         assert!(matches!(waiting(&mut every)[..], [Delta::Deleted { is_final: true, .. }]));
+    }
 
-        let modify =
-            |times| (0..times).for_each(|_| informer.shared.apply(Change::Event(Event::Modified(pod("a", 4)))));
-        modify(BEHIND_MAX - 2);
-        informer.shared.apply(Change::Event(Event::Added(pod("brief", 5))));
-        informer.shared.apply(Change::Event(Event::Deleted(pod("brief", 6))));
-        let told = waiting(&mut every);
-        assert!(
-            matches!(&told[BEHIND_MAX - 2..], [Delta::Added(_), Delta::Deleted { last, .. }] if last.name() == "brief")
-        );
+    #[tokio::test(start_paused = true)]
+    async fn cache_stands_still_until_a_reader_that_is_too_far_behind_catches_up_or_leaves() {
+        const PODS: Resource = Resource::namespaced("", "v1", "pods", "Pod");
+        for (leaves, is_compacted) in [(false, false), (false, true), (true, false)] {
+            let server = Server::new([PODS]);
+            let put = |name: &str| {
+                let mut pod = Object { kind: PODS.gvk(), fields: Map::new() };
+                pod.set_namespace("x");
+                pod.set_name(name);
+                server.put(pod)
+            };
+            let informer = Informer::new(server.client(1).api(&PODS), InformerOptions::default());
+            let (running, mut slow, busy) = (informer.clone(), informer.every_change(), put("busy"));
+            let _task = fairlead_task::spawn(async move { running.run(CancellationToken::new()).await });
+            let is_shown = async |name: &str| {
+                tokio::time::sleep(Duration::from_secs(100)).await;
+                informer.lister().get(&Key::new("x", name)).is_some()
+            };
+            assert!(is_shown("busy").await);
+            (0..BEHIND_MAX).for_each(|_| informer.shared.apply(Change::Event(Event::Modified(busy.clone()))));
+            put("brief");
+            assert!(is_shown("brief").await);
+            server.delete(&PODS, &Key::new("x", "brief"));
+            assert!(!is_shown("brief").await);
 
-        modify(BEHIND_MAX + 3);
-        assert!(std::panic::AssertUnwindSafe(every.next()).catch_unwind().await.is_err());
-        assert_eq!(waiting(&mut joined).len(), 1);
+            put("late");
+            assert!(!is_shown("late").await);
+            if is_compacted {
+                server.compact();
+            }
+            if leaves {
+                drop(slow);
+                assert!(is_shown("late").await);
+                continue;
+            }
+            let told = waiting(&mut slow);
+            assert!(matches!(&told[BEHIND_MAX + 1..], [Delta::Added(_), Delta::Deleted { is_final: true, .. }]));
+            assert!(is_shown("late").await);
+            assert!(matches!(&waiting(&mut slow)[..], [Delta::Added(pod)] if pod.name() == "late"));
+        }
     }
 
     #[tokio::test]

@@ -1,7 +1,8 @@
 //! Handlers of changes, each in a task of its own.
 //!
 //! Promises: a handler is called with one difference after the other; one that is slow or fails concerns neither the informer
-//! nor other handlers. A handler that panics is an error of [`Processor::join`], since its part of the work is no longer done.
+//! nor other handlers, up to the limit of its [`Changes`]. A handler that panics is an error of [`Processor::join`], since its
+//! part of the work is no longer done.
 
 use fairlead_cause::Trigger;
 use fairlead_task::SpawnBoxed as _;

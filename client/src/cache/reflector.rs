@@ -141,6 +141,11 @@ impl Reflector {
         }
     }
 
+    /// For a pause: a stream that nobody reads would use up the window of its connection, which other requests share.
+    pub(super) fn close_stream(&mut self) {
+        self.watch.iter_mut().for_each(Watch::close_stream);
+    }
+
     /// The resource version of the last change.
     pub(super) fn resource_version(&self) -> &str {
         &self.last

@@ -307,6 +307,11 @@ impl Watch {
         watch
     }
 
+    /// The next change comes from a new stream, which begins after the last one that was given out.
+    pub(crate) fn close_stream(&mut self) {
+        self.stream = None;
+    }
+
     /// The last resource version that was seen.
     pub fn resource_version(&self) -> &str {
         &self.after

@@ -290,17 +290,15 @@ pub async fn prepare_cluster(admin: Client) {
             outcome = outcome.and(grant_names(&admin, role, &wanted, &current).await);
         }
         match outcome {
-            Ok(()) => {
-                futures::future::select_all(changes.iter_mut().map(|changes| Box::pin(changes.next()))).await;
-                // One pass covers all changes that are waiting.
-                for changes in &mut changes {
-                    while changes.next().now_or_never().flatten().is_some() {}
-                }
-            }
+            Ok(()) => drop(futures::future::select_all(changes.iter_mut().map(|it| Box::pin(it.next()))).await),
             Err(error) => {
                 tracing::warn!(error = chain(&error), "cannot let nodes read the Secrets of Ingresses and Gateways");
                 tokio::time::sleep(RETRY_DELAY).await;
             }
+        }
+        // One pass covers all changes that are waiting.
+        for changes in &mut changes {
+            while changes.next().now_or_never().flatten().is_some() {}
         }
     }
 }

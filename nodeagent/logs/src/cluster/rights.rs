@@ -11,6 +11,7 @@ use fairlead_client::rest::{self, Client, DeleteOptions, Resource};
 use fairlead_client::typed::resource;
 use fairlead_errors::chain;
 use fairlead_typed::rbac_v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject};
+use futures::FutureExt as _;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{MANAGER, RETRY_DELAY};
@@ -82,6 +83,8 @@ pub(super) async fn maintain(admin: &Client, informer: &Informer) {
     let (mut changes, mut granted, mut granted_at) = (informer.every_change(), None, Instant::now());
     informer.synced().await;
     loop {
+        // One pass covers all changes that are waiting.
+        while changes.next().now_or_never().flatten().is_some() {}
         let names = secret_names(informer);
         if granted.as_ref() != Some(&names) || granted_at.elapsed() >= REPAIR_PERIOD && !informer.lister().is_empty() {
             granted = None;
