@@ -20,7 +20,6 @@ use http::{HeaderValue, Request, Response, StatusCode};
 use crate::answer::Answer;
 use crate::call::Call;
 use crate::discovery::{self, Discovery};
-use crate::endpoints::budget::Budget;
 use crate::endpoints::parameters::Parameters;
 use crate::endpoints::{self, Ask, respond};
 use crate::handler::Handler;
@@ -28,6 +27,7 @@ use crate::health::Check;
 use crate::metrics;
 use crate::openapi::OpenApi;
 use crate::registry::Stores;
+use crate::registry::budget::Budget;
 use crate::registry::terms::Gate;
 use crate::request::Info;
 
@@ -75,7 +75,7 @@ impl Api {
             parts: Arc::new(parts),
             discovery: Arc::new(discovery),
             openapi: Arc::new(openapi),
-            budget: Budget::new(),
+            budget: Budget::default(),
         }
     }
 
@@ -134,7 +134,7 @@ impl Handler for Api {
         let upgrade = head.extensions.get::<hyper::upgrade::OnUpgrade>().cloned();
         let permit = crate::filters::permit::Permit::of(&head.extensions);
         let (api, method, uri, headers) = (Arc::clone(&self.parts), head.method, head.uri, head.headers);
-        let (custom_store, share) = (std::sync::OnceLock::new(), self.budget.share());
+        let (custom_store, share) = (std::sync::OnceLock::new(), Arc::new(self.budget.share()));
         let ask = Ask { api, info, user, call, method, uri, headers, parameters, upgrade, permit, custom_store, share };
         let answer = self.answer(&ask, body).await;
         answer.unwrap_or_else(|status| respond::status(&ask.headers, &ask.parameters, &status))

@@ -16,17 +16,18 @@ use fairlead_kinds::Part;
 use http::header::{CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, Method, Response, Uri};
 
-use super::budget::Share;
 use super::negotiate::{Offer, header, negotiate};
 use super::owners::Owner;
 use super::parameters::{Parameters, WriteOptions};
 use super::parts::{binding, components, connect, eviction, scale};
 use super::show::Showing;
+use super::values::values_max;
 use super::{create, decode, delete, get, list, patch, update, watch};
 use crate::api::Parts;
 use crate::call::Call;
 use crate::crd;
 use crate::metrics::Labels;
+use crate::registry::budget::Share;
 use crate::registry::fence::Fence;
 use crate::registry::store::Store;
 use crate::registry::terms::{Place, Terms};
@@ -51,8 +52,8 @@ pub(crate) struct Ask {
     pub(crate) permit: crate::filters::permit::Permit,
     /// The store that a custom resource was resolved with. The request keeps it, even if the CRD changes.
     pub(crate) custom_store: OnceLock<Arc<Store>>,
-    /// Of the memory for decoded bodies.
-    pub(crate) share: Share,
+    /// Of the memory for decoded objects.
+    pub(crate) share: Arc<Share>,
 }
 
 /// What a path in a known group does not lead to; the words are the generic ones.
@@ -98,6 +99,10 @@ impl Ask {
 
     fn version(&self) -> GroupVersion {
         GroupVersion { group: self.info.group.clone().into(), version: self.info.version.clone().into() }
+    }
+
+    fn resource(&self) -> GroupResource {
+        GroupResource { group: self.info.group.clone().into(), resource: self.info.resource.clone().into() }
     }
 
     /// Whether the resource is defined, and was only not served here yet.
@@ -151,7 +156,7 @@ impl Ask {
     pub(crate) async fn read(&self, body: Body) -> Result<Bytes, Status> {
         let bytes = decode::read(body).await?;
         let content_type = header(&self.headers, CONTENT_TYPE).to_ascii_lowercase();
-        self.share.reserve(&self.info.group, &self.info.resource, &bytes, &content_type).await?;
+        self.share.reserve(&self.resource(), values_max(&bytes, &content_type)).await?;
         Ok(bytes)
     }
 
@@ -162,9 +167,8 @@ impl Ask {
 
     /// Where the request points; its kind is the resource's.
     pub(crate) fn place(&self, kind: &GroupVersionKind) -> Place {
-        let Info { group, version, resource, namespace, name, .. } = &*self.info;
-        let resource = GroupResource { group: group.clone().into(), resource: resource.clone().into() };
-        let version = version.clone().into();
+        let Info { version, namespace, name, .. } = &*self.info;
+        let (resource, version) = (self.resource(), version.clone().into());
         Place { resource, version, kind: kind.clone(), namespace: namespace.clone(), name: name.clone() }
     }
 
@@ -184,7 +188,7 @@ impl Ask {
     pub(crate) fn terms(&self, part: Part, options: &WriteOptions) -> Result<Terms, Status> {
         let subresource = self.info.subresource.clone().into();
         let (user, gate, call) = (Arc::clone(&self.user), Arc::clone(&self.api.gate), Arc::clone(&self.call));
-        let terms = Terms::new(user, part, subresource, gate, call);
+        let terms = Terms { share: Some(Arc::clone(&self.share)), ..Terms::new(user, part, subresource, gate, call) };
         let fence = self.headers.get(FENCE_HEADER).filter(|_| !planted::is(Bug::EpochIgnored)).map(|fence| {
             let text = String::from_utf8_lossy(fence.as_bytes());
             let holder = form_urlencoded::parse(header(&self.headers, FENCE_HOLDER_HEADER).as_bytes()).next();

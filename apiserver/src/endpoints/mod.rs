@@ -9,7 +9,6 @@
 //! Source: apiserver `pkg/endpoints`.
 
 mod ask;
-pub(crate) mod budget;
 mod create;
 pub(crate) mod decode;
 mod delete;
@@ -29,6 +28,7 @@ mod show;
 mod table;
 mod tenancy;
 mod update;
+mod values;
 mod watch;
 
 pub(crate) use ask::{Ask, not_allowed, serve};

@@ -21,6 +21,7 @@ pub(crate) type Adjustment<'a> = &'a (dyn Fn(&mut Object) -> Result<(), Status> 
 struct Adjusting<'a> {
     store: &'a Store,
     place: &'a Place,
+    terms: &'a Terms,
     how: Adjustment<'a>,
     recording: &'a Recording<'a>,
 }
@@ -28,8 +29,9 @@ struct Adjusting<'a> {
 #[async_trait]
 impl Change<Fault> for Adjusting<'_> {
     async fn change(&mut self, current: Option<&Arc<storage::Object>>) -> Result<Intent, Fault> {
-        let Adjusting { store, place, how, recording } = *self;
+        let Adjusting { store, place, terms, how, recording } = *self;
         let Some(current) = current else { return Err(Status::not_found(&place.resource, &place.name).into()) };
+        terms.cover(place, current).await?;
         let old = store.decoded(current)?;
         let mut object = Object::clone(&old);
         super::codec::check_decoded(&object)?;
@@ -51,7 +53,7 @@ impl Store {
         how: Adjustment<'_>,
     ) -> Result<Arc<storage::Object>, Status> {
         let writing = self.writing(place, terms);
-        let mut adjusting = Adjusting { store: self, place, how, recording: &writing.recording };
+        let mut adjusting = Adjusting { store: self, place, terms, how, recording: &writing.recording };
         let done = transact(&writing, &self.key(place)?, &Preconditions::default(), &mut adjusting).await;
         done.map(|done| done.object).map_err(|fault| self.about(place, "update").explain(fault))
     }

@@ -144,6 +144,7 @@ impl Change<Fault> for Deleting<'_> {
     async fn change(&mut self, current: Option<&Arc<storage::Object>>) -> Result<Intent, Fault> {
         let Deleting { store, place, terms, options, .. } = *self;
         let Some(current) = current else { return Err(Status::not_found(&place.resource, &place.name).into()) };
+        terms.cover(place, current).await?;
         let old = store.decoded(current)?;
         options.check(place, &old)?;
         terms.judge_end(place, &old).await?;

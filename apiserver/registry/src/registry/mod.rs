@@ -12,6 +12,7 @@
 //! Source: apiserver `pkg/registry`.
 
 mod adjust;
+pub mod budget;
 mod catalog;
 mod codec;
 pub mod conversions;
@@ -143,6 +144,7 @@ pub struct Stores {
     config: Config,
     world: Arc<dyn World>,
     views: Arc<Budget>,
+    conversions: budget::Budget,
     /// Bounds what is read from the store for single watchers, across all resources.
     backlogs: Arc<Backlogs>,
     /// Held for writing while the custom resources of `resources` change.
@@ -171,6 +173,7 @@ impl Stores {
             backend,
             resources,
             views: Arc::new(Budget::new(config.trees_bytes_max, config.views_bytes_max)),
+            conversions: budget::Budget::default(),
             config,
             world,
             backlogs: Arc::default(),
@@ -423,6 +426,7 @@ impl Stores {
             ttl: is_event.then_some(self.config.event_ttl),
             storage,
             views: Arc::clone(&self.views),
+            conversions: self.conversions.clone(),
             world: Arc::clone(&self.world),
             allocation: is_service.then(|| Arc::clone(&self.allocation)),
             deletion_records: is_node.then(|| Weak::clone(&self.this)),

@@ -50,6 +50,8 @@ pub(crate) struct Parts {
     pub(crate) storage: Arc<dyn Storage>,
     /// Bounds what readers make of them.
     pub(crate) views: Arc<Budget>,
+    /// Bounds what a webhook converts for readers. It is not the requests' budget, whose holders wait for such conversions.
+    pub(crate) conversions: super::budget::Budget,
     /// Time and chance.
     pub(crate) world: Arc<dyn World>,
     /// What gives them addresses and ports, if they are Services.

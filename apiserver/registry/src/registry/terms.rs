@@ -11,6 +11,7 @@ use fairlead_api::user::User;
 use fairlead_apiserver_base::phases::Phase;
 use fairlead_kinds::{Context, Part};
 
+use super::budget::Share;
 use super::errors::About;
 use super::fence::Fence;
 use crate::admission::{NamedPlugin, Operation, Review, Rounds, Step, Times};
@@ -82,12 +83,23 @@ pub struct Terms {
     pub gate: Arc<Gate>,
     /// Takes what the client and the audit log are told though the write goes through.
     pub call: Arc<Call>,
+    /// The request's share of the memory for decoded objects; `None` for the server's own writes.
+    pub share: Option<Arc<Share>>,
 }
 
 impl Terms {
     /// For a user and a part of the object; for real.
     pub fn new(user: Arc<User>, part: Part, subresource: Name, gate: Arc<Gate>, call: Arc<Call>) -> Terms {
-        Terms { user, part, subresource, dry_run: false, fence: None, options: Map::new(), gate, call }
+        Terms { user, part, subresource, dry_run: false, fence: None, options: Map::new(), gate, call, share: None }
+    }
+
+    /// Waits until there is memory to work on a stored object.
+    ///
+    /// # Errors
+    /// 429, if others keep it for too long.
+    pub async fn cover(&self, place: &Place, stored: &crate::storage::Object) -> Result<(), Status> {
+        let Some(share) = &self.share else { return Ok(()) };
+        share.cover(&place.resource, [&stored.encoded[..]]).await
     }
 
     /// Has the client warned, once.

@@ -142,6 +142,7 @@ impl Updating<'_> {
     async fn replace(&mut self, current: &Arc<storage::Object>) -> Result<Intent, Status> {
         let Updating { store, place, terms, source, .. } = *self;
         let model = &*store.0.model;
+        terms.cover(place, current).await?;
         let old = store.current(current).await?;
         super::codec::check_decoded(&old)?;
         let object = conversions::run(model, || source(Some(&old))).await?;

@@ -152,6 +152,10 @@ fn selector(value: &Value) -> String {
 pub(in crate::endpoints) async fn get(ask: &Ask, definition: &Definition) -> Result<Response<Body>, Status> {
     let scaled = Scaled::of(ask, definition)?;
     let object = scaled.store.get(&scaled.place, At::MostRecent).await?;
+    if scaled.store.model().converter().is_some() {
+        // It stays decoded while the webhook converts it.
+        ask.share.cover(&scaled.place.resource, [&object.encoded[..]]).await?;
+    }
     let object = scaled.store.current(&object).await?;
     if scaled.is_custom && at(&object, &scaled.scaling.replicas).is_none() {
         // Who scales by it must not take it for a zero, which says that nobody is to scale.
@@ -248,6 +252,7 @@ impl Scaled {
     async fn write_once(&self, terms: &Terms, next: Next<'_>) -> Result<Response<Body>, (Status, bool)> {
         let last = |status| (status, false);
         let current = self.store.get(&self.place, At::MostRecent).await.map_err(last)?;
+        terms.cover(&self.place, &current).await.map_err(last)?;
         let current = self.store.current(&current).await.map_err(last)?;
         let before = Arc::new(self.managed(&current).map_err(last)?);
         let scale = next(&before).map_err(last)?;

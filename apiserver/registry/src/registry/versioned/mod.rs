@@ -9,7 +9,7 @@ mod watch;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use fairlead_api::gvk::{GroupVersion, GroupVersionKind};
+use fairlead_api::gvk::{GroupResource, GroupVersion, GroupVersionKind};
 use fairlead_api::status::Status;
 use fairlead_apiserver_base::recover;
 use tokio::sync::SetOnce;
@@ -192,6 +192,7 @@ impl Store {
         version: &GroupVersion,
     ) -> Result<(), Status> {
         let mut objects_max = FIRST_CALL_OBJECTS;
+        let resource = GroupResource { group: self.0.kind.group.clone(), resource: self.0.kind.kind.clone() };
         while let Some(converter) = self.model().converter().filter(|_| !rest.is_empty()) {
             let mut bytes = 0;
             let fitting = rest.iter().take(objects_max).take_while(|(object, _)| {
@@ -199,6 +200,9 @@ impl Store {
                 bytes <= CALL_BYTES_MAX
             });
             let call = &rest[..fitting.count().max(1)];
+            let (share, stored) = (self.0.conversions.share(), call.iter().map(|(object, _)| &object.encoded[..]));
+            // A client would repeat its request after a 429, although it may be a write that has succeeded.
+            share.cover(&resource, stored).await.map_err(|refusal| Status::internal(&refusal.message))?;
             let started = Instant::now();
             *lock(&task.called) = started;
             let decoded = call.iter().map(|(object, _)| self.decoded_once(object).map(Arc::unwrap_or_clone));
