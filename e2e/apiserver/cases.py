@@ -4,11 +4,14 @@ import base64
 import contextlib
 import http.client
 import http.server
+import itertools
 import json
 import os
 import resource
+import shutil
 import subprocess
 import sys
+import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
@@ -18,6 +21,7 @@ from harness import (
     ENVIRONMENT,
     FAIRLEAD,
     MEMORY_MAX,
+    PATIENCE,
     PROXY,
     Case,
     begin,
@@ -38,6 +42,9 @@ from harness import (
 ANYTHING = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
 MAPS = "/api/v1/namespaces/default/configmaps"
+KUBE_APISERVER = shutil.which("kube-apiserver", path=os.environ.get("FAIRLEAD_KUBERNETES_BIN", ""))
+# About 1 MB of JSON, and 40 MB once it is decoded.
+SMALL_VALUES = [[[[0]]]] * 125_000
 MIGRATIONS = "/apis/storagemigration.k8s.io/v1beta1/storageversionmigrations"
 
 
@@ -65,6 +72,29 @@ def fill_store(is_full):
         pass
 
 
+def use_up_reserve():
+    """Writes under many first segments, after which no new key fits anywhere."""
+    keys = (f"/filler-{number}/key" for number in itertools.count())
+    for size in 50_000, 5_000, 500, 1:
+        while "space exceeded" not in etcdctl("put", next(keys), input="x" * size).stderr:
+            pass
+
+
+def converted_by(url, certificate):
+    client = {"url": url, "caBundle": base64.b64encode(certificate).decode()}
+    return {"strategy": "Webhook", "webhook": {"conversionReviewVersions": ["v1"], "clientConfig": client}}
+
+
+class SlowFailure(http.server.BaseHTTPRequestHandler):
+    """A webhook that keeps each call for longer than a request waits for memory."""
+
+    def do_POST(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        time.sleep(12)
+        with contextlib.suppress(OSError):
+            self.send_error(500)
+
+
 class Requests(Case):
     def setUp(self):
         super().setUp()
@@ -79,7 +109,7 @@ class Requests(Case):
             self.assertTrue(0 < peak_memory(self.apiserver) <= MEMORY_MAX, "the apiserver was killed for its memory")
         found, peak = sorted(each.status for each in responses), peak_memory(self.apiserver)
         print(f"{found}, {peak >> 20} MiB at the peak ", end="", file=sys.stderr)
-        self.assertTrue(found[0] == codes[0] and set(found) <= set(codes), responses[0].text[:500])
+        self.assertTrue(codes[0] in found and set(found) <= set(codes), responses[0].text[:500])
         self.assertLess(max(len(each.text) for each in responses), 4 << 20)
         succeed("POST", MAPS, {"metadata": {"name": "afterwards"}})
 
@@ -124,6 +154,28 @@ class Requests(Case):
         foos = define({"type": "object", "additionalProperties": {"type": "object"}})
         spec = {"k" * 100_000: dict.fromkeys(range(20_000), 1)}
         self.assert_refused([400], "POST", f"{foos}?fieldValidation=Strict", foo("a", spec))
+
+    def large_object_behind_a_slow_webhook(self):
+        foos = define({"x-kubernetes-preserve-unknown-fields": True})
+        succeed("POST", foos, foo("a", SMALL_VALUES))
+        succeed("PATCH", f"{foos}/a", {"metadata": {"labels": {"a": "b"}}})
+        client = converted_by(*self.serve(SlowFailure))["webhook"]["clientConfig"]
+        rule = {"apiGroups": ["a.b"], "apiVersions": ["*"], "resources": ["foos"], "operations": ["*"]}
+        hook = {"name": "slow.a.b", "admissionReviewVersions": ["v1"], "sideEffects": "None", "timeoutSeconds": 30}
+        hooks = {"metadata": {"name": "a"}, "webhooks": [hook | {"clientConfig": client, "rules": [rule]}]}
+        succeed("POST", "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations", hooks)
+        return f"{foos}/a?dryRun=All"
+
+    @ours_only
+    def test_small_patches_of_a_large_object(self):
+        path = self.large_object_behind_a_slow_webhook()
+        self.assert_refused([429, 500, 200], "PATCH", path, {"metadata": {"labels": {"a": "c"}}}, count=60)
+
+    @ours_only
+    def test_reads_of_a_large_object_that_a_slow_webhook_converts(self):
+        schema = {"x-kubernetes-preserve-unknown-fields": True}
+        succeed("POST", define(schema, conversion=converted_by(*self.serve(SlowFailure))), foo("a", SMALL_VALUES))
+        self.assert_refused([500], "GET", "/apis/a.b/v2/foos/a", count=60)
 
     def test_a_repeated_key_costs_no_more_than_distinct_ones(self):
         foos = define(ANYTHING)
@@ -174,10 +226,28 @@ class Stores(Case):
         self.start_store(f"--quota-backend-bytes={8 << 20}")
         self.start_apiserver()
         fill_store(lambda put: "space exceeded" in put.stderr)
+        succeed("POST", MAPS, {"metadata": {"name": "in-the-reserve"}})
+        use_up_reserve()
         event = {"metadata": {"name": "a"}, "involvedObject": {"namespace": "default"}}
         for path, body in (MAPS, {"metadata": {"name": "a"}}), ("/api/v1/namespaces/default/events", event):
             refused = send("POST", path, body)
             self.assertEqual((refused.status, "database space exceeded" in refused.text), (500, True), refused.text)
+
+    def test_get_decodes_what_the_apiserver_has_stored_and_masks_a_secret(self):
+        self.start_store()
+        self.start_apiserver()
+        secret = {"metadata": {"name": "a", "labels": {"owner": "ann"}}, "data": {"password": "aHVudGVyMg=="}}
+        succeed("POST", "/api/v1/namespaces/default/secrets", secret)
+
+        def get(key, *flags):
+            command = [FAIRLEAD, "get", key, f"--endpoints=127.0.0.1:{CLIENT}", "--command-timeout=60s", *flags]
+            return subprocess.run(command, capture_output=True, text=True, env=ENVIRONMENT)
+
+        masked = get("/registry/secrets/default/a").stdout
+        self.assertEqual(("owner: ann" in masked, "password" in masked, "aHVudGVyMg" in masked), (True, True, False))
+        self.assertIn("password: aHVudGVyMg==", get("/registry/secrets/default/a", "--reveal").stdout)
+        missing = get("/registry/secrets/default/b")
+        self.assertEqual((missing.returncode, "there is no key" in missing.stderr), (1, True))
 
     def assert_silence_is_noticed(self, port):
         relay = self.start_relay(port)
@@ -217,30 +287,41 @@ class Versions(Case):
     def migrate(self):
         succeed("PATCH", f"{CRDS}/foos.a.b", {"spec": {"versions": versions({"type": "string"}, "v2")}})
         wanted = {"resource": {"group": "a.b", "resource": "foos"}}
-        succeed("POST", MIGRATIONS, {"metadata": {"name": "m"}, "spec": wanted})
+        kind = {"apiVersion": "storagemigration.k8s.io/v1beta1", "kind": "StorageVersionMigration"}
+        succeed("POST", MIGRATIONS, kind | {"metadata": {"name": "m"}, "spec": wanted})
 
-    def await_condition(self, name, reason):
+    def await_condition(self, name, reason, patience=PATIENCE):
         def has_it():
             conditions = succeed("GET", f"{MIGRATIONS}/m").get("status", {}).get("conditions", [])
-            return any((it["type"], it["status"], it["reason"]) == (name, "True", reason) for it in conditions)
+            reasons = {it["type"]: it["reason"] for it in conditions if it["status"] == "True"}
+            self.assertLessEqual(reasons.keys(), {name, "Running"}, f"it has ended before {reason}")
+            return reasons.get(name) == reason
 
-        until(reason, has_it)
+        until(reason, has_it, patience)
 
     def start_migrator(self, store=CLIENT):
         self.start_apiserver("--runtime-config=storagemigration.k8s.io/v1beta1=true", store=store)
         self.start_controllers("*")
 
-    def test_an_apiserver_that_lags_stores_no_old_version(self):
+    def assert_no_old_version_is_stored(self, headers=()):
         self.start_store()
         relay = self.start_relay()
         self.start_apiserver(store=relay.port)
         foos = define({"type": "string"})
+        lease = {"metadata": {"name": "boss"}, "spec": {"leaseTransitions": 1}}
+        succeed("POST", "/apis/coordination.k8s.io/v1/namespaces/default/leases", lease)
         relay.marker = b"marked"
         change = {"metadata": {"labels": {"marked": ""}}, "spec": {"versions": versions({"type": "string"}, "v2")}}
         succeed("PATCH", f"{CRDS}/foos.a.b", change)
         until("the silence", lambda: relay.marker is None)
-        until("the create", lambda: send("POST", foos, foo("a", "")).status != 429)
+        until("the create", lambda: send("POST", foos, foo("a", ""), None, headers).status != 429)
         self.assertEqual(stored_version("a"), "a.b/v2")
+
+    def test_an_apiserver_that_lags_stores_no_old_version(self):
+        self.assert_no_old_version_is_stored()
+
+    def test_an_apiserver_that_lags_stores_no_old_version_for_a_leader(self):
+        self.assert_no_old_version_is_stored({"fairlead-lease-epoch": "default/boss/1"})
 
     def test_a_migration_through_an_apiserver_that_lags_leaves_no_old_version(self):
         self.start_store()
@@ -251,6 +332,36 @@ class Versions(Case):
         self.migrate()
         self.await_condition("Succeeded", "StorageVersionMigrationSucceeded")
         self.assertEqual((stored_version("a"), relay.marker), ("a.b/v2", None))
+
+    @unittest.skipUnless(KUBE_APISERVER, "needs FAIRLEAD_KUBERNETES_BIN")
+    def test_a_migration_waits_for_a_kube_apiserver_that_lags(self):
+        self.start_store()
+        relay = self.start_relay()
+        self.start_apiserver(store=relay.port, upstream=KUBE_APISERVER)
+        # That release lacks this version of the API, so a CRD stands in for it.
+        version = {"name": "v1beta1", "served": True, "storage": True, "schema": {"openAPIV3Schema": ANYTHING}}
+        names = {"plural": "storageversionmigrations", "kind": "StorageVersionMigration"}
+        spec = {"group": "storagemigration.k8s.io", "scope": "Cluster", "names": names}
+        metadata = {
+            "name": "storageversionmigrations.storagemigration.k8s.io",
+            "annotations": {"api-approved.kubernetes.io": "unapproved"},
+        }
+        spec["versions"] = [version | {"subresources": {"status": {}}}]
+        succeed("POST", CRDS, {"metadata": metadata, "spec": spec})
+        succeed("POST", define({"type": "string"}), foo("a", ""))
+        until("the migrations", lambda: send("GET", MIGRATIONS).status == 200)
+        self.start_controllers("storage-version-migrator")
+        relay.marker = b'"storedVersions":["v1","v2"]'
+        self.migrate()
+        self.await_condition("Running", "ApiserverBehind")
+        succeed("POST", "/apis/a.b/v1/foos", foo("later", ""))
+        self.assertEqual([stored_version(name) for name in ("a", "later")], ["a.b/v1"] * 2)
+        self.apiserver.kill()
+        self.apiserver.wait()
+        self.start_apiserver(upstream=KUBE_APISERVER)
+        # The controller retries within a minute, and then waits for one.
+        self.await_condition("Succeeded", "StorageVersionMigrationSucceeded", 120 + PATIENCE)
+        self.assertEqual([stored_version(name) for name in ("a", "later")], ["a.b/v2"] * 2)
 
     def test_a_migration_pauses_before_the_store_is_full(self):
         self.start_store(f"--quota-backend-bytes={16 << 20}")
@@ -287,14 +398,48 @@ class Versions(Case):
 
         self.start_store()
         self.start_apiserver()
-        url, certificate = self.serve(Converter)
-        client = {"url": url, "caBundle": base64.b64encode(certificate).decode()}
-        conversion = {"strategy": "Webhook", "webhook": {"conversionReviewVersions": ["v1"], "clientConfig": client}}
+        conversion = converted_by(*self.serve(Converter))
         succeed("POST", define({"type": "string"}, conversion=conversion), foo("a", ""))
         self.assertEqual(succeed("GET", "/apis/a.b/v2/foos")["items"][0]["spec"], "wrong")
         result[0] = "right"
         # A conversion is reused for up to five minutes.
         until("the repair", lambda: succeed("GET", "/apis/a.b/v2/foos")["items"][0]["spec"] == "right", 330)
+
+
+@ours_only
+class Why(Case):
+    def create(self, path, name, spec, status=None):
+        succeed("POST", path, {"metadata": {"name": name, "labels": {"app": "web"}}, "spec": spec})
+        if status:
+            succeed("PATCH", f"{path}/{name}/status", {"status": status})
+
+    def test_an_ip_block_for_the_ingress_is_judged_by_the_network_backend(self):
+        self.start_store()
+        self.start_apiserver("--disable-admission-plugins=ServiceAccount")
+        core, networking = "/api/v1/namespaces/default", "/apis/networking.k8s.io/v1/namespaces/default"
+        ready = {"conditions": [{"type": "Ready", "status": "True"}]}
+        for at in range(2):
+            addresses = {"addresses": [{"type": "InternalIP", "address": f"198.51.100.1{at}"}]}
+            self.create("/api/v1/nodes", f"n{at}", {"podCIDR": f"10.42.{at}.0/24"}, ready | addresses)
+        pod = {"nodeName": "n0", "containers": [{"name": "a", "image": "a", "ports": [{"containerPort": 80}]}]}
+        self.create(f"{core}/pods", "web", pod, ready | {"phase": "Running", "podIP": "10.42.0.2"})
+        self.create(f"{core}/services", "web", {"selector": {"app": "web"}, "ports": [{"port": 80}]})
+        self.start_controllers("endpointslice")
+        until("the endpoint", lambda: "10.42.0.2" in send("GET", "/apis/discovery.k8s.io/v1/endpointslices").text)
+        ingress = {
+            "ingressClassName": "fairlead",
+            "defaultBackend": {"service": {"name": "web", "port": {"number": 80}}},
+        }
+        self.create(f"{networking}/ingresses", "web", ingress, {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}})
+        rule = {"from": [{"ipBlock": {"cidr": "198.51.100.0/24"}}]}
+        self.create(f"{networking}/networkpolicies", "guard", {"podSelector": {}, "ingress": [rule]})
+        maps = "/api/v1/namespaces/kube-system/configmaps"
+        succeed("POST", maps, {"metadata": {"name": "fairlead-settings"}})
+        for backend, is_blamed in ("vxlan", True), ("host-gw", False):
+            succeed("PATCH", f"{maps}/fairlead-settings", {"data": {"network-backend": backend}})
+            command = [FAIRLEAD, "why", self.write_kubeconfig(), "ingress/web"]
+            report = subprocess.run(command, env=ENVIRONMENT, capture_output=True, text=True).stdout
+            self.assertEqual("networkpolicy/guard admits" in report, is_blamed, f"{backend}: {report}")
 
 
 class Chaos(Case):

@@ -52,11 +52,13 @@ def connect():
     )
 
 
-def begin(method, path, body=None, media_type=None):
+def begin(method, path, body=None, media_type=None, headers=()):
     media_type = media_type or ("application/merge-patch+json" if method == "PATCH" else "application/json")
     body = json.dumps(body, separators=(",", ":")) if isinstance(body, dict) else body
     connection = connect()
-    connection.request(method, path, body, {"Authorization": "Bearer admin", "Content-Type": media_type})
+    connection.request(
+        method, path, body, {"Authorization": "Bearer admin", "Content-Type": media_type, **dict(headers)}
+    )
     response = connection.getresponse()
     response.connection = connection
     return response
@@ -192,11 +194,11 @@ class Case(unittest.TestCase):
         self.addCleanup(relay.listener.shutdown, socket.SHUT_RDWR)
         return relay
 
-    def start_apiserver(self, *flags, store=CLIENT):
+    def start_apiserver(self, *flags, store=CLIENT, upstream=UPSTREAM):
         """It is killed once it has taken more memory than `MEMORY_MAX`, as in a cgroup."""
         (self.directory / "tokens").write_text("admin,admin,1,system:masters\n")
         self.apiserver = process = self.start(
-            *([UPSTREAM] if UPSTREAM else [FAIRLEAD, "apiserver"]),
+            *([upstream] if upstream else [FAIRLEAD, "apiserver"]),
             *f"--etcd-servers=http://127.0.0.1:{store} --bind-address=127.0.0.1 --secure-port={SECURE}".split(),
             *["--advertise-address=192.0.2.1", "--cert-dir=.", "--token-auth-file=tokens", "--authorization-mode=RBAC"],
             *[f"--service-account-{name}-file={ACCOUNT_KEY}" for name in ("key", "signing-key")],

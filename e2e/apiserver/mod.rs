@@ -35,6 +35,11 @@ fn custom_objects_get_and_show_the_right_version() {
 }
 
 #[test]
+fn why_blames_no_policy_that_admits_the_ingress() {
+    run("Why");
+}
+
+#[test]
 fn a_chaos_run_notices_dropped_preconditions() {
     run("Chaos");
 }

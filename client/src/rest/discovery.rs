@@ -87,6 +87,16 @@ impl Client {
         Ok(found)
     }
 
+    /// The hash of the version in which the server stores a resource, if it shows one. Aggregated discovery lacks it.
+    ///
+    /// # Errors
+    /// [`Error::is_not_found`] when the resource's version is not served, among others.
+    pub async fn storage_version_hash(&self, resource: &Resource) -> Result<Option<String>, Error> {
+        let document = self.document(version_path(&resource.group_version), "application/json").await?;
+        let entry = list(&document.fields, "resources").find(|entry| entry.text("name") == Some(&*resource.name));
+        Ok(entry.and_then(|entry| entry.text("storageVersionHash")).map(str::to_owned))
+    }
+
     /// The OpenAPI document, version 3, of a version that is served.
     ///
     /// # Errors

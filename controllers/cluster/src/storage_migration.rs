@@ -2,24 +2,30 @@
 //! under its present encryption key.
 //!
 //! A migration's status holds the revision at which it began. Objects that are newer than that and than their CRD need no write,
-//! since an apiserver stores a custom object only in the version that its CRD has at that moment. So a new leader needs nothing
+//! since our apiserver stores a custom object only in the version that its CRD has at that moment. So a new leader needs nothing
 //! else to resume. A migration succeeds only if every older object was accepted, and the CRD's spec has not changed meanwhile.
+//!
+//! Upstream's apiserver and that of 0.6.0 store the version that they have last heard of. Behind those, each attempt waits until
+//! discovery shows the CRD's version and earlier writes have ended, and then patches every object.
 //!
 //! A full store would refuse the migration's status too, so it pauses and says so before the store is full.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use fairlead_api::json;
-use fairlead_api::object::{Map, Object};
+use fairlead_api::object::{Map, Object, Value};
 use fairlead_client::cache::Key;
 use fairlead_client::clock::Clock;
 use fairlead_client::controller::{Context, Error, Next, Reconciler, Writer};
-use fairlead_client::rest::{self, Client, ListOptions, Patch, Resource};
+use fairlead_client::rest::{self, Api, Client, ListOptions, Patch, Resource};
 use fairlead_client::typed::{Lister, resource};
 use fairlead_errors::chain;
 use fairlead_typed::meta_v1::Condition;
 use fairlead_typed::storagemigration_v1beta1::StorageVersionMigration;
+use ring::digest::{SHA256, digest};
 use tokio::time::sleep;
 
 use crate::Settings;
@@ -36,6 +42,9 @@ const NEARLY_FULL: &str = "the store is nearly full";
 /// The check is repeated after so many written bytes, and so often while it fails.
 const UNCHECKED_BYTES_MAX: usize = 256 << 10;
 const SPACE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The default of the apiserver's `--request-timeout`, and more than upstream's allows any write.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(60);
 
 const IN_PROGRESS: &str = "StorageVersionMigrationInProgress";
 const PAUSED: &str = "StoreNearlyFull";
@@ -56,6 +65,8 @@ enum Outcome {
     },
     /// The store has too little space, as the message says.
     Paused(String),
+    /// The apiserver does not use the CRD's storage version yet.
+    Lagging,
     /// The CRD has changed, so objects that were passed may be outdated again.
     Outdated,
     /// The migration has been deleted.
@@ -99,15 +110,43 @@ fn is_final(error: &rest::Error) -> bool {
 
 /// `None` for a built-in resource.
 async fn definition(client: &Client, resource: &Resource) -> Result<Option<Object>, rest::Error> {
-    match client.api(&CRDS).metadata().get(&resource.group_resource().to_string()).await {
+    match client.api(&CRDS).get(&resource.group_resource().to_string()).await {
         Err(error) if error.is_not_found() => Ok(None),
         found => found.map(Some),
     }
 }
 
+/// Whether the apiserver's discovery shows the storage version of `crd`.
+async fn uses_storage_version(client: &Client, resource: &Resource, crd: &Object) -> Result<bool, rest::Error> {
+    let is_set = |version: &Map, name| version.get(name).and_then(Value::as_bool) == Some(true);
+    let versions = crd.fields.map("spec").map(|spec| spec.list("versions")).unwrap_or_default();
+    let Some(stored) = versions.iter().filter_map(Value::as_map).find(|it| is_set(it, "storage")) else {
+        return Ok(false);
+    };
+    let (group, version) = (&resource.group_version.group, stored.text("name").unwrap_or_default());
+    let wanted = digest(&SHA256, format!("{group}/{version}/{}", resource.kind).as_bytes());
+    Ok(match client.storage_version_hash(resource).await? {
+        Some(hash) => hash == STANDARD.encode(&wanted.as_ref()[..8]),
+        // Upstream shows no hash of a version that is not served.
+        None => !is_set(stored, "served"),
+    })
+}
+
+async fn check_space(client: &Client) -> Result<(), rest::Error> {
+    client.get_raw(SPACE_CHECK.to_owned(), String::new(), "*/*").await.map(drop)
+}
+
+/// Whether each write of the apiserver compares the CRD. Exactly the releases that do so have the check of the quota.
+async fn compares_definitions(client: &Client) -> bool {
+    check_space(client)
+        .await
+        .err()
+        .is_none_or(|error| error.status().is_some_and(|it| it.message.contains(NEARLY_FULL)))
+}
+
 /// Why nothing more should be written. An apiserver that lacks the check, or cannot make it, holds up no migration.
 async fn lack_of_space(client: &Client) -> Option<String> {
-    let error = client.get_raw(SPACE_CHECK.to_owned(), String::new(), "*/*").await.err()?;
+    let error = check_space(client).await.err()?;
     let message = &error.status()?.message;
     let cause = message[message.find(NEARLY_FULL)?..].lines().next()?;
     Some(format!("{cause}; the migration goes on after a compaction, or with a larger quota"))
@@ -170,6 +209,11 @@ impl Migrator {
                 self.set_condition(migration, "Running", "True", PAUSED, &message);
                 return Ok(Next::After(SPACE_INTERVAL));
             }
+            Outcome::Lagging => {
+                let message = "the apiserver does not use the storage version of the CustomResourceDefinition yet";
+                self.set_condition(migration, "Running", "True", "ApiserverBehind", message);
+                return Ok(Next::Retry);
+            }
             Outcome::Outdated => return Ok(Next::Retry),
             Outcome::Abandoned => return Ok(Next::Done),
         };
@@ -185,18 +229,54 @@ impl Migrator {
         resource: &Resource,
         began: u64,
     ) -> Result<Outcome, rest::Error> {
-        let (api, key) = (client.api(resource), Key::of(migration));
         let crd = definition(client, resource).await?;
-        let began = began.max(crd.as_ref().map_or(0, |crd| crd.resource_version().parse().unwrap_or(u64::MAX)));
-        let objects = api.metadata().list_all(&ListOptions::default()).await?.items;
+        let unchecked = if crd.is_some() && !compares_definitions(client).await { crd.as_ref() } else { None };
+        let is_lagging = async || match unchecked {
+            Some(crd) => uses_storage_version(client, resource, crd).await.map(|uses| !uses),
+            None => Ok(false),
+        };
+        if is_lagging().await? {
+            return Ok(Outcome::Lagging);
+        }
+        if unchecked.is_some() {
+            sleep(WRITE_TIME_MAX).await;
+        }
+        let list = client.api(resource).metadata().list_all(&ListOptions::default()).await?;
+        let since = if unchecked.is_some() {
+            Some(&*list.resource_version)
+        } else {
+            crd.as_ref().map(Object::resource_version)
+        };
+        let began = began.max(since.map_or(0, |revision| revision.parse().unwrap_or(u64::MAX)));
+        if let Some(outcome) = self.patch_all(migration, &client.api(resource), &list.items, began).await? {
+            return Ok(outcome);
+        }
+        // The connection may have moved to another apiserver.
+        if is_lagging().await? {
+            return Ok(Outcome::Lagging);
+        }
+        let spec_of = |crd: &Object| (crd.uid().to_owned(), crd.generation());
+        let is_same = definition(client, resource).await?.as_ref().map(spec_of) == crd.as_ref().map(spec_of);
+        Ok(if is_same { Outcome::Succeeded } else { Outcome::Outdated })
+    }
+
+    /// Patches the objects that were last written up to `began`. `None` if all of them were accepted.
+    async fn patch_all(
+        &self,
+        migration: &StorageVersionMigration,
+        api: &Api,
+        objects: &[Object],
+        began: u64,
+    ) -> Result<Option<Outcome>, rest::Error> {
+        let key = Key::of(migration);
         let (mut refused, mut example, mut unchecked_bytes) = (0, None, UNCHECKED_BYTES_MAX);
         for object in objects.iter().filter(|object| !is_written_after(object, began)) {
             if self.migrations.get(&key).is_none_or(|now| now.uid() != migration.uid()) {
-                return Ok(Outcome::Abandoned);
+                return Ok(Some(Outcome::Abandoned));
             }
             if unchecked_bytes >= UNCHECKED_BYTES_MAX {
-                if let Some(message) = lack_of_space(client).await {
-                    return Ok(Outcome::Paused(message));
+                if let Some(message) = lack_of_space(api.client()).await {
+                    return Ok(Some(Outcome::Paused(message)));
                 }
                 unchecked_bytes = 0;
             }
@@ -216,13 +296,10 @@ impl Migrator {
                 Err(error) => return Err(error),
             }
         }
-        if let Some(example) = example {
+        Ok(example.map(|example| {
             let message = format!("{refused} of {} objects were not rewritten, such as {example}", objects.len());
-            return Ok(Outcome::Failed { reason: "WriteRefused", message });
-        }
-        let spec_of = |crd: Object| (crd.uid().to_owned(), crd.generation());
-        let is_same = definition(client, resource).await?.map(spec_of) == crd.map(spec_of);
-        Ok(if is_same { Outcome::Succeeded } else { Outcome::Outdated })
+            Outcome::Failed { reason: "WriteRefused", message }
+        }))
     }
 
     fn set_condition(&self, of: &mut StorageVersionMigration, name: &str, status: &str, reason: &str, message: &str) {
