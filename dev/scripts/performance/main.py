@@ -104,11 +104,8 @@ def commit_of(binary):
 
 
 def directory_of(binary):
-    digest = hashlib.sha256()
     with binary.open("rb") as file:
-        while block := file.read(1 << 20):
-            digest.update(block)
-    return CACHE / "performance" / digest.hexdigest()[:12]
+        return CACHE / "performance" / hashlib.file_digest(file, "sha256").hexdigest()[:12]
 
 
 def build():
