@@ -79,6 +79,8 @@ enum Role {
     Trace(role::trace::Args),
     /// List who changed which fields of an object and when, with diffs.
     History(role::history::Args),
+    /// Print a key's value, as YAML if it is a Kubernetes object. Secrets are masked.
+    Get(role::get::Args),
     /// Show a cluster or a store live in the browser, with your own credentials.
     Dashboard(Box<role::dashboard::Args>),
     /// Inject faults into a cluster under load and check its guarantees.
@@ -193,6 +195,7 @@ fn run(role: Role) -> ExitCode {
         Role::Why(args) => role::why::run(&args),
         Role::Trace(args) => role::trace::run(&args),
         Role::History(args) => role::history::run(&args),
+        Role::Get(args) => role::get::run(&args),
         Role::Dashboard(args) => role::dashboard::run(&args),
         Role::Chaos(chaos) => role::chaos::run(&chaos),
         Role::Bench(args) => role::bench::run(&args),

@@ -117,6 +117,8 @@ fn promtool(args: &[&str]) {
 
 /// Plays the scrapes one after the other, and checks each of `expected`: a minute, a query, and the label sets whose value is 1.
 fn evaluate(phases: &[Scrape], metrics: &BTreeSet<String>, expected: &[(usize, String, Vec<String>)]) {
+    // Without any target, `FairleadNoTargets` would fire in every test.
+    let target = (!metrics.contains("up")).then(|| json!({"series": r#"up{job="fairlead"}"#, "values": "1x200"}));
     let all: BTreeSet<_> =
         phases.iter().flat_map(Scrape::keys).filter(|series| metrics.contains(name(series))).collect();
     let input = all.into_iter().map(|series| {
@@ -128,7 +130,7 @@ fn evaluate(phases: &[Scrape], metrics: &BTreeSet<String>, expected: &[(usize, S
         let samples: Vec<_> = label_sets.iter().map(|labels| json!({"labels": labels, "value": 1})).collect();
         json!({"expr": query, "eval_time": format!("{minute}m"), "exp_samples": samples})
     });
-    let (input, checks): (Vec<_>, Vec<_>) = (input.collect(), checks.collect());
+    let (input, checks): (Vec<_>, Vec<_>) = (input.chain(target).collect(), checks.collect());
     let tests = json!({
         "rule_files": ([RULES, KUBERNETES_RULES].map(|rules| std::path::absolute(rules).unwrap())),
         "tests": [{"interval": "1m", "input_series": input, "promql_expr_test": checks}],
@@ -150,9 +152,15 @@ fn metrics<'a>(queries: impl IntoIterator<Item = &'a str>) -> BTreeSet<String> {
     names
 }
 
+/// In place of a member, for an alert about all.
+const CLUSTER: usize = usize::MAX;
+
 /// At `minute`, exactly these alerts are in `state`, for these members.
 fn alerts(minute: usize, state: &str, expected: &[(&str, usize)]) -> (usize, String, Vec<String>) {
-    let label_sets = expected.iter().map(|(alert, at)| format!(r#"{{alertname="{alert}",instance="m{at}"}}"#));
+    let label_sets = expected.iter().map(|(alert, at)| match *at {
+        CLUSTER => format!(r#"{{alertname="{alert}"}}"#),
+        at => format!(r#"{{alertname="{alert}",instance="m{at}"}}"#),
+    });
     (minute, format!(r#"max by (alertname, instance) (ALERTS{{alertstate=~"{state}"}})"#), label_sets.collect())
 }
 
@@ -176,14 +184,38 @@ async fn alerts_fire_when_the_leader_is_lost_and_not_before() {
     named.retain(|name| name != "etcd_server_leader_changes_seen_total" && !name.contains("fsync"));
     named.remove("etcd_server_healthcheck");
     let (down, no_leader, last) = ("FairleadMemberDown", "FairleadNoLeader", 3 - first - second);
+    let majority = ("FairleadMajorityDown", CLUSTER);
     let expected = [
         alerts(PHASE_MINUTES - 1, "pending|firing", &[]),
         alerts(2 * PHASE_MINUTES - 1, "pending|firing", &[(down, first)]),
         alerts(2 * PHASE_MINUTES, "firing", &[(down, first)]),
-        alerts(2 * PHASE_MINUTES + 1, "firing", &[(down, first), (no_leader, last)]),
-        alerts(2 * PHASE_MINUTES + 3, "firing", &[(down, first), (down, second), (no_leader, last)]),
+        alerts(2 * PHASE_MINUTES + 1, "firing", &[(down, first), (no_leader, last), majority]),
+        alerts(2 * PHASE_MINUTES + 3, "firing", &[(down, first), (down, second), (no_leader, last), majority]),
     ];
     evaluate(&[healthy, failed_over, leaderless], &named, &expected);
+}
+
+#[test]
+fn critical_alerts_fire_for_refused_writes_for_dead_members_and_for_a_job_without_targets() {
+    if !has_promtool() {
+        return;
+    }
+    let refused = "fairlead_writes_refused_no_space_total";
+    let scrape = |values: &[(&str, u8)]| -> Scrape {
+        values
+            .iter()
+            .map(|(metric, value)| (format!(r#"{metric}{{job="fairlead",instance="m0"}}"#), value.to_string()))
+            .collect()
+    };
+    let phases = [&[("up", 1), (refused, 0)][..], &[("up", 1), (refused, 3)], &[("up", 0)], &[]].map(scrape);
+    let expected = [
+        alerts(PHASE_MINUTES - 1, "pending|firing", &[]),
+        alerts(PHASE_MINUTES, "firing", &[("FairleadWritesRefused", 0)]),
+        alerts(2 * PHASE_MINUTES - 1, "pending|firing", &[]),
+        alerts(2 * PHASE_MINUTES + 1, "firing", &[("FairleadMajorityDown", CLUSTER)]),
+        alerts(3 * PHASE_MINUTES + 5, "firing", &[("FairleadNoTargets", CLUSTER)]),
+    ];
+    evaluate(&phases, &["up", refused].map(str::to_owned).into(), &expected);
 }
 
 #[tokio::test]

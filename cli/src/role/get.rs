@@ -12,6 +12,7 @@ use super::process::{exit_code, print, runtime};
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// The key, such as /registry/pods/default/web.
+    #[arg(id = "name", value_name = "KEY")]
     key: OsString,
     /// Read the key as it was at this revision.
     #[arg(long, value_name = "REVISION", default_value_t = 0, hide_default_value = true)]

@@ -13,6 +13,7 @@ pub(crate) mod demo;
 pub(crate) mod dev;
 pub(crate) mod envtest;
 pub(crate) mod federation;
+pub(crate) mod get;
 pub(crate) mod history;
 pub(crate) mod image;
 pub(crate) mod launcher;

@@ -54,7 +54,16 @@ const ROOMS: &[(&str, &[&str])] = &[
     ),
     (
         "anyhow::",
-        &["cli/", "e2e/", "store/cli/", "chaos-tests/", "client/tests/", "client/examples/", "controllers/examples/"],
+        &[
+            "cli/",
+            "e2e/",
+            "dev/tests/",
+            "store/cli/",
+            "chaos-tests/",
+            "client/tests/",
+            "client/examples/",
+            "controllers/examples/",
+        ],
     ),
 ];
 

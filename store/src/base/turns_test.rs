@@ -1,3 +1,5 @@
+//! Order, fairness and memory of the queue of turns, and its planted bugs.
+
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 

@@ -34,9 +34,10 @@ const PLANE: [Entry; 2] = [
     ("/plane", "Control plane", "M2 4h12M2 12h12M2 8h12M5 2.5v3M11 6.5v3M7 10.5v3"),
     ("/federation", "Federation", "M8 2a6 6 0 1 0 .01 0M2 8h12M8 2c-3 3-3 9 0 12c3-3 3-9 0-12"),
 ];
-const STORE: [Entry; 2] = [
+const STORE: [Entry; 3] = [
     ("/store", "Store", "M3 4c0-3 10-3 10 0S3 7 3 4v8c0 3 10 3 10 0V4M3 8c0 3 10 3 10 0"),
     ("/keys", "Keys", "M5 8a3 3 0 1 0 .01 0M7.2 8.8L14 2M11.5 4.5l2 2"),
+    ("/clients", "Clients", "M2 3h12M2 8h8M2 13h4"),
 ];
 
 fn group(title: &str, entries: &[Entry]) -> Html {

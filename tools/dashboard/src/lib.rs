@@ -30,6 +30,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub use cluster::Cluster;
 pub use demo::{Demo, Snapshot, Tier};
+pub use pages::keys::value::value_text;
 pub use server::Dashboard;
 pub use store::Store;
 

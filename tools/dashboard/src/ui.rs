@@ -6,6 +6,7 @@ use fairlead_api::object::Object;
 use fairlead_client::clock::now;
 use fairlead_client::rest::Resource;
 use fairlead_inspect::Target;
+pub(crate) use fairlead_store_usage::bytes;
 use fairlead_typed::{Instant, Quantity};
 use maud::{Html, Output, ToHtml, html};
 
@@ -147,12 +148,6 @@ pub(crate) fn ago(time: Option<Instant>) -> String {
 
 pub(crate) fn number(quantity: &Quantity) -> f64 {
     quantity.milli_value() as f64 / 1000.0
-}
-
-pub(crate) fn bytes(amount: f64) -> String {
-    let power = (amount.max(1.0).log2() as usize / 10).min(4);
-    let scaled = amount / 1024_f64.powi(power as i32);
-    format!("{scaled:.*} {}", usize::from(power > 0 && scaled < 100.0), ["B", "KiB", "MiB", "GiB", "TiB"][power])
 }
 
 pub(crate) fn cores(amount: f64) -> String {

@@ -98,7 +98,7 @@ impl View {
 
     /// Whether the page reads the Kubernetes API.
     pub(crate) fn needs_cluster(&self) -> bool {
-        self.settings.cluster.is_some() && !matches!(self.path.as_str(), "/store" | "/keys" | "/demo")
+        self.settings.cluster.is_some() && !matches!(self.path.as_str(), "/store" | "/keys" | "/clients" | "/demo")
     }
 
     /// Whether this is the page of the store's members.

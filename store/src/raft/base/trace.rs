@@ -61,7 +61,7 @@ impl Trace {
     #[must_use]
     pub(crate) fn spent(&self, from: Instant, to: Instant) -> Spent {
         let Some(batch) = self.batch.get() else {
-            return Spent { replicate: to.saturating_duration_since(from), ..Spent::default() };
+            return Spent { queue: to.saturating_duration_since(from), ..Spent::default() };
         };
         let batch = batch.joined.get().unwrap_or(batch);
         let taken = batch.taken.get().map_or(to, |at| (*at).clamp(from, to));
@@ -81,7 +81,7 @@ mod tests {
         let (trace, progress, from) = (Trace::default(), Arc::new(Progress::default()), Instant::now());
         let spent =
             |queue, replicate, apply| Spent { queue: queue * STEP, replicate: replicate * STEP, apply: apply * STEP };
-        assert_eq!(trace.spent(from, from + STEP), spent(0, 1, 0), "of another consensus");
+        assert_eq!(trace.spent(from, from + STEP), spent(1, 0, 0), "it waits for its admission");
         trace.follow(&progress);
         tokio::time::advance(STEP).await;
         assert_eq!(trace.spent(from, Instant::now()), spent(1, 0, 0));

@@ -8,13 +8,15 @@
 //! command does); an invalid command is an answer, a broken engine ends the process. Does not: know openraft.
 
 mod jumps;
+mod tables;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use fairlead_proto::served::etcdserverpb as pb;
 
+pub use self::tables::Tables;
 use super::batches::{Batches, Tracked};
 use super::proposal::{Answer, Proposal, Reply};
 use super::requests::{self, Attempt, Kept, Requests};
@@ -23,13 +25,12 @@ use super::tally::{self, Tally};
 use super::{entry, fence};
 use crate::base::metrics::Metrics;
 use crate::base::planted::{self, Bug};
-use crate::state::alarm::{self, Alarms};
+use crate::state::alarm;
 use crate::state::auth::{self, Auth, Identity};
 use crate::state::command::{self, BatchId, Command, Outcome, Refusal};
-use crate::state::lease::{self, Lessor};
+use crate::state::lease;
 use crate::state::member::{self, Members, version};
 use crate::state::mvcc::{self, Group, Mvcc, Writer};
-use crate::state::quota::Writers;
 use crate::state::watch::{Hub, RevisionEvents};
 use crate::storage::engine::{self, Batch, Engine, Family};
 use crate::storage::meta;
@@ -62,52 +63,6 @@ pub enum Error {
         /// Why.
         reason: String,
     },
-}
-
-/// The tables that apply keeps beside MVCC, shared with the services.
-#[derive(Clone)]
-pub struct Tables {
-    /// Leases.
-    pub lessor: Arc<Mutex<Lessor>>,
-    /// Members.
-    pub members: Members,
-    /// Alarms.
-    pub alarms: Alarms,
-    pub(crate) writers: Writers,
-}
-
-impl Tables {
-    /// Loads all of them from the state.
-    ///
-    /// # Errors
-    /// [`Error::Load`], [`Error::Engine`].
-    pub fn load(engine: &dyn Engine, lessor: Lessor) -> Result<Tables, Error> {
-        let tables = Tables {
-            lessor: Arc::new(Mutex::new(lessor)),
-            members: Members::default(),
-            alarms: Alarms::default(),
-            writers: Writers::default(),
-        };
-        tables.reload(engine)?;
-        Ok(tables)
-    }
-
-    /// Replaces all of them by what the state holds.
-    ///
-    /// # Errors
-    /// [`Error::Load`], [`Error::Engine`].
-    pub(crate) fn reload(&self, engine: &dyn Engine) -> Result<(), Error> {
-        let load = |what| move |reason: String| Error::Load { what, reason };
-        let snapshot = engine.snapshot();
-        let cluster_version = meta::cluster_version(&*snapshot)?.unwrap_or(version::FIRST);
-        self.members.set_cluster_version(supported(cluster_version)?);
-        self.members.set_request_epoch(requests::epoch(&*snapshot)?);
-        self.members.reload(&*snapshot).map_err(|error| load("members")(error.to_string()))?;
-        self.alarms.reload(&*snapshot).map_err(|error| load("alarms")(error.to_string()))?;
-        let records = lease::load(&*snapshot).map_err(|error| load("leases")(error.to_string()))?;
-        self.lessor.lock().expect("no holder panics").load(records);
-        Ok(())
-    }
 }
 
 /// Rejects a cluster version that is newer than this binary: the log may hold entries that it cannot apply.

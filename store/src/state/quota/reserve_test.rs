@@ -1,3 +1,5 @@
+//! Runaways beside a Lease and a lock on a real state, and the planted bugs of the reserve.
+
 use std::sync::Arc;
 
 use rand::rngs::StdRng;

@@ -1,13 +1,14 @@
 //! The pages, by path. Each sets its layout, then keeps its regions current.
 
 mod attention;
+mod clients;
 pub(crate) mod context;
 mod demo;
 mod details;
 pub(crate) mod events;
 mod explain;
 mod federation;
-mod keys;
+pub(crate) mod keys;
 mod list;
 mod logs;
 mod object;
@@ -51,6 +52,7 @@ async fn route(view: &View) -> Result<()> {
         "/" if view.settings.cluster.is_some() => Box::pin(overview::show(view)).await,
         "/" | "/store" => Box::pin(store::show(view)).await,
         "/keys" => Box::pin(keys::show(view)).await,
+        "/clients" => Box::pin(clients::show(view)).await,
         "/plane" => Box::pin(plane::show(view)).await,
         "/federation" => Box::pin(federation::show(view)).await,
         "/demo" => demo::show(view).await,

@@ -10,12 +10,13 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use fairlead_etcd_client::{Client, kv, pb};
+use fairlead_store_usage::Flows;
 pub(crate) use metrics::Metrics;
 pub(crate) use observer::{Observation, Observer, STATUS_INTERVAL};
 use rustls::ClientConfig;
 
 use crate::lock;
-use crate::problem::{Cause, Result, within};
+use crate::problem::{Cause, Problem, Result, within};
 
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 const SAMPLES_KEPT: Duration = Duration::from_secs(295);
@@ -185,6 +186,29 @@ impl Store {
             }
         }
         best
+    }
+
+    /// The flows of all members, and the URL of each that did not report them, with the reason.
+    pub(crate) async fn flows(&self) -> (Flows, Vec<(String, Problem)>) {
+        self.list_members().await;
+        let ask = async |url: &String| {
+            let member = self.status(url).await?.header.map(|header| header.member_id);
+            Ok((member, within(MEMBER_TIMEOUT, url, self.client(url)?.flows()).await?))
+        };
+        let urls = self.urls();
+        let responses: Vec<Result<_>> = futures::future::join_all(urls.iter().map(ask).collect::<Vec<_>>()).await;
+        let mut flows = Flows::default();
+        let mut missing = Vec::new();
+        // Two URLs may lead to one member.
+        let mut counted = BTreeSet::new();
+        for (url, response) in urls.into_iter().zip(responses) {
+            match response {
+                Ok((member, response)) if counted.insert(member) => flows.add(response),
+                Ok(_) => {}
+                Err(problem) => missing.push((url, problem)),
+            }
+        }
+        (flows, missing)
     }
 
     /// A linearizable read, as by `etcdctl endpoint health`. It proves a quorum of members that cannot be reached from here.

@@ -52,6 +52,8 @@ pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check
     )
     .raise_if(!has_quorum, Level::Fail, without_quorum.clone())
     .raise_if(all % 2 == 0, Level::Warn, odd_number);
+    // Before the hashes, which would be the largest load.
+    let clients = clients::describe(&survey, connection).await;
     let releases = join_all(survey.members.iter().map(|each| Release::fetch(each, connection))).await;
     let labelled: Vec<_> = survey.members.iter().map(|each| label(&each.member)).zip(&releases).collect();
     let mixed = release::compare(survey.cluster_id, &labelled);
@@ -60,7 +62,6 @@ pub(super) async fn check(connection: &Connection, config: &Config) -> Vec<Check
     let (links, replicas) = tokio::join!(links::check(&survey, connection), replicas::check(&survey, connection));
     let alarms = alarms::check(&survey, &replicas);
     let archive = archive::check(&survey, connection).await;
-    let clients = clients::describe(&survey, connection).await;
     let outsiders = survey.outsiders.iter().map(|Outsider { url, header, has_leader }| {
         let (member, cluster, leader) = (header.member_id, header.cluster_id, if *has_leader { "a" } else { "no" });
         let finding = format!("not in this cluster: member {member:x} of cluster {cluster:x}, with {leader} leader");

@@ -197,6 +197,7 @@ fn administrative_rows(peer_url: &str) -> Vec<Row> {
         row("Maintenance/Snapshot", "maintenance/snapshot", none(), ROOT).in_etcd(Some(ROOT_UNTRANSLATED)),
         row("Maintenance/MoveLeader", "maintenance/transfer-leadership", transfer, ROOT).futile().in_3_4(PUBLIC),
         row("Maintenance/Downgrade", "maintenance/downgrade", none(), ROOT).futile().not_in_3_4(),
+        row("Usage/Flows", "", none(), ROOT).in_etcd(None),
         row("Health/Check", "", none(), PUBLIC),
         row("Health/Watch", "", none(), PUBLIC),
     ]
@@ -344,6 +345,6 @@ fn every_rpc_has_a_row_and_a_gateway_path() {
     let served: BTreeSet<_> = METHODS.iter().map(|method| format!("/{}/{}", method.service, method.name)).collect();
     assert_eq!(rows.iter().map(|row| path(row.method)).collect::<BTreeSet<_>>(), served);
     let routed = rows.iter().filter(|row| !row.paths.is_empty()).map(|row| row.method);
-    let routed = routed.chain(["KV/RangeStream", "Health/Check", "Health/Watch"]);
+    let routed = routed.chain(["KV/RangeStream", "Usage/Flows", "Health/Check", "Health/Watch"]);
     assert_eq!(routed.map(path).collect::<BTreeSet<_>>(), served);
 }

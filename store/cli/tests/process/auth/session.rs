@@ -43,6 +43,7 @@ pub(super) fn path(method: &str) -> String {
     let package = match method.split('/').next().unwrap() {
         "Lock" => "v3lockpb",
         "Election" => "v3electionpb",
+        "Usage" => "fairlead.usage.v1",
         "Health" => "grpc.health.v1",
         _ => "etcdserverpb",
     };

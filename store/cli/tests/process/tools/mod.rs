@@ -14,6 +14,7 @@ mod replace;
 mod revisions;
 mod s3;
 mod salvage;
+mod sharing;
 mod space;
 mod standby;
 mod stops;

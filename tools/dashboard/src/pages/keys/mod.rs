@@ -3,7 +3,7 @@
 mod directory;
 mod escape;
 mod revisions;
-mod value;
+pub(crate) mod value;
 
 use std::time::Duration;
 

@@ -18,6 +18,12 @@ pub(super) struct Style {
     pub(super) is_raw: bool,
 }
 
+/// A key's value for people: the YAML of a Kubernetes object, or else the value with escapes. Secrets are masked unless it `reveals`.
+#[must_use]
+pub fn value_text(stored: &KeyValue, reveals: bool) -> String {
+    Value::new(stored, Style { reveals, is_raw: false }).text().0
+}
+
 pub(super) struct Value<'a> {
     bytes: &'a [u8],
     /// The YAML of a Kubernetes object, masked as the style says.
@@ -58,7 +64,13 @@ impl<'a> Value<'a> {
     }
 
     pub(super) fn show(&self) -> Html {
-        let (text, form) = match (self.decoded(), escape::plain(self.bytes)) {
+        let (text, form) = self.text();
+        html! { (manifest::code(&text)) footer { (form) } }
+    }
+
+    /// The text, and a sentence on its form.
+    fn text(&self) -> (String, &'static str) {
+        match (self.decoded(), escape::plain(self.bytes)) {
             (Some(yaml), _) => (yaml.to_owned(), "Decoded as a Kubernetes object, without managedFields."),
             _ if self.is_masked() => (self.mask(), "Masked, because it may hold a Secret."),
             (_, Some("")) => (String::new(), "The value is empty."),
@@ -67,8 +79,7 @@ impl<'a> Value<'a> {
             (_, None) => {
                 (escape::lines(self.bytes), "As stored, with escapes. A line break of the value is shown as \\n.")
             }
-        };
-        html! { (manifest::code(&text)) footer { (form) } }
+        }
     }
 
     /// It says "No difference" only of equal bytes.
