@@ -4,4 +4,6 @@
 
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|bytes: &[u8]| _ = fairlead_image::fuzzing::unpack_layers(bytes));
+fuzz_target!(|bytes: &[u8]| {
+    _ = fairlead_image::fuzzing::unpack_layers(bytes);
+});
