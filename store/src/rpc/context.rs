@@ -272,12 +272,18 @@ impl Context {
         scanned: Option<Bytes>,
         f: impl FnOnce(&View<'_>, &Access) -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
-        if scanned.is_none() {
+        let Some(prefix) = scanned else {
             let _open = Open::new(&self.metrics);
             return self.mvcc.read(|view| f(view, &self.access()?));
-        }
+        };
         let ctx = self.clone();
-        self.read(scanned, move |view| f(view, &ctx.access()?)).await?
+        let read = self.read(Some(prefix.clone()), move |view| {
+            let begun = std::time::Instant::now();
+            let result = f(view, &ctx.access()?)?;
+            ctx.count(prefix, |counts| counts.read_micros += begun.elapsed().as_micros() as u64);
+            Ok(result)
+        });
+        read.await?
     }
 
     /// Reads a range that the caller may read; returns the view's revision with it.
@@ -336,13 +342,10 @@ impl Context {
         let flow = self.flow(prefix);
         // Boxed, so that the wait does not enlarge the future of every small read.
         let turn = Box::pin(self.turn_to_read(&flow)).await;
-        let shared = Arc::clone(&self.shared);
+        let mvcc = self.mvcc.clone();
         let read = simulated::blocking(move || {
             let _held = (open, turn);
-            let begun = std::time::Instant::now();
-            let result = shared.parts.mvcc.read(f);
-            shared.sharing.accounts.count(&flow, |counts| counts.read_micros += begun.elapsed().as_micros() as u64);
-            result
+            mvcc.read(f)
         });
         read.await.map_err(|error| if error.is_panic() { Status::internal("a read panicked") } else { STOPPED.into() })
     }

@@ -74,8 +74,8 @@ impl KvService {
                 let (rest, ended) = rest.unzip();
                 *reading = ended.map(|ended| (begun, ended));
                 let bytes = spliced::record_bytes(&ranged, rest.as_ref());
-                self.ctx.count_read(prefix, bytes);
-                Ok(self.ctx.until_sent(bytes, spliced::range(self.ctx.header(revision), ranged, rest)?))
+                self.ctx.count_read(prefix.clone(), bytes);
+                Ok(self.ctx.until_sent(prefix, bytes, spliced::range(self.ctx.header(revision), ranged, rest)?))
             })
         } else {
             let answer = |(revision, ranged): (i64, Ranged)| pb::RangeResponse {
@@ -143,9 +143,9 @@ impl KvService {
             mvcc.txn_total.inc();
         }
         let bytes = response.encoded_len();
-        self.ctx.count_read(prefix, bytes);
+        self.ctx.count_read(prefix.clone(), bytes);
         let response = Response::new(pb::TxnResponse { header: Some(self.ctx.header(revision)), ..response });
-        Ok(if large { self.ctx.until_sent(bytes, response) } else { response })
+        Ok(if large { self.ctx.until_sent(prefix, bytes, response) } else { response })
     }
 
     async fn compacted(&self, r: pb::CompactionRequest, phases: &mut Phases) -> Result<pb::CompactionResponse, Status> {
@@ -217,13 +217,14 @@ impl Kv for KvService {
         self.ctx.metrics.mvcc.range_total.inc();
         call.ctx.access()?.read(&r.key, &r.range_end)?;
         let (ctx, key, range_end) = (call.ctx.lasting(), r.key.clone(), r.range_end.clone());
+        let prefix = flow::shared_prefix(&key);
         let (chunks, held_bytes) = if is_natural(&r) {
             (Chunks::new(ctx.clone(), r).into_stream().boxed(), 0)
         } else {
             range_stream::sorted(&ctx, r).await.map(|(chunks, bytes)| (chunks.boxed(), bytes))?
         };
         let permitted = ctx.while_permitted(chunks, move |access| access.read(&key, &range_end));
-        Ok(ctx.until_sent(held_bytes, Response::new(permitted.boxed())))
+        Ok(ctx.until_sent(prefix, held_bytes, Response::new(permitted.boxed())))
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {

@@ -9,7 +9,7 @@ pub use fairlead_http::{Io, Stream};
 use super::tls::Certificate;
 
 /// The other end's address.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Remote {
     /// An IP address; an IPv4 address mapped into IPv6 is shown as IPv4.
     Tcp(SocketAddr),
@@ -29,6 +29,8 @@ impl fmt::Display for Remote {
 /// An extension of every request: the connection it came on.
 #[derive(Debug, Clone)]
 pub struct Connection {
+    /// Unique in this process. An address is not, on a unix socket.
+    pub id: u64,
     /// The listener's kind: `client`, `peer`, `metrics`.
     pub listener: &'static str,
     /// The other end's address.

@@ -281,7 +281,9 @@ async fn establish(
         () = shared.closed.cancelled().then(|()| tokio::time::sleep(server::DRAIN_GRACE)) => return Err(Rejected::Closed),
         byte = first_byte => byte.map_err(|_| Rejected::Silent)?.map_err(|_| Rejected::Closed)?,
     };
-    let mut connection = Connection { listener: shared.options.name, remote, is_tls: false, certificate: None };
+    static NEXT_ID: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
+    let id = NEXT_ID.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+    let mut connection = Connection { id, listener: shared.options.name, remote, is_tls: false, certificate: None };
     let stream: Stream = match socket {
         Socket::Tcp(stream) => {
             stream.set_nodelay(true).map_err(|_| Rejected::Closed)?;

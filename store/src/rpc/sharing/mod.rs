@@ -27,7 +27,7 @@ use self::ranges::Ranges;
 pub(super) use self::service::UsageService;
 pub(super) use self::space::{Admitted, Space};
 pub(super) use self::unsent::Held;
-use self::unsent::Unsent;
+use self::unsent::{Reader, Unsent};
 use super::status::{NO_SPACE, TOO_MANY_REQUESTS};
 use super::{Context, Limits};
 use crate::base::flow::{Client, Flow};
@@ -37,22 +37,22 @@ use crate::base::net::{Connection, Remote};
 const HELD_BYTES_MIN: usize = 16 << 10;
 
 /// Where a call comes from.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Origin {
     pub(super) client: Client,
-    connection: Option<Remote>,
+    connection: Option<u64>,
 }
 
 impl Origin {
     /// `user` need not be verified: only calls that were authorized are counted or keep anything.
     pub(super) fn of(user: Option<Bytes>, extensions: &Extensions) -> Origin {
-        let connection = extensions.get::<Connection>().map(|connection| connection.remote);
-        let client = match (user, connection) {
+        let connection = extensions.get::<Connection>();
+        let client = match (user, connection.map(|it| it.remote)) {
             (Some(name), _) => Client::Named(name),
             (None, Some(Remote::Tcp(address))) => Client::Address(address.ip()),
             (None, Some(Remote::Unix) | None) => Client::Local,
         };
-        Origin { client, connection }
+        Origin { client, connection: connection.map(|it| it.id) }
     }
 }
 
@@ -81,6 +81,10 @@ impl Context {
     /// The caller's flow under `prefix`.
     pub(super) fn flow(&self, prefix: Bytes) -> Flow {
         Flow { client: self.origin().client.clone(), prefix }
+    }
+
+    fn reader(&self, prefix: Bytes) -> Reader {
+        Reader { flow: self.flow(prefix), connection: self.origin().connection }
     }
 
     pub(super) fn count(&self, prefix: Bytes, add: impl FnOnce(&mut Counts)) {
@@ -113,9 +117,14 @@ impl Context {
     }
 
     /// Makes `response` count against the caller's unsent bytes until it has been sent.
-    pub(super) fn until_sent<T>(&self, bytes: usize, mut response: tonic::Response<T>) -> tonic::Response<T> {
+    pub(super) fn until_sent<T>(
+        &self,
+        prefix: Bytes,
+        bytes: usize,
+        mut response: tonic::Response<T>,
+    ) -> tonic::Response<T> {
         if bytes >= HELD_BYTES_MIN {
-            response.extensions_mut().insert(Arc::new(self.sharing().unsent.hold(self.origin(), bytes)));
+            response.extensions_mut().insert(Arc::new(self.sharing().unsent.hold(&self.reader(prefix), bytes)));
         }
         response
     }

@@ -104,10 +104,23 @@ impl QuotaAlarm {
             set(ctx, AlarmAction::Deactivate).await?;
             tracing::info!("alarm NOSPACE cleared: the database is below its quota again");
         }
+        self.disown(&mut raised_at_size).await;
+        Ok(())
+    }
+
+    /// Somebody has disarmed the alarm, so the next one may be theirs.
+    async fn forget(&self, ctx: &Context) {
+        let mut raised_at_size = self.raised_at_size.lock().await;
+        // A replay of the log passes through earlier states.
+        if raised_at_size.is_some() && ctx.consensus.read_barrier().await.is_ok() && !is_active(ctx) {
+            self.disown(&mut raised_at_size).await;
+        }
+    }
+
+    async fn disown(&self, raised_at_size: &mut Option<i64>) {
         if mark(self.marker.get().cloned(), false).await {
             *raised_at_size = None;
         }
-        Ok(())
     }
 }
 
@@ -130,8 +143,12 @@ pub(super) async fn follow(ctx: &Context, directory: PathBuf) {
         alarm.raised_at_size.lock().await.get_or_insert(i64::MAX);
     }
     let mut near_at = Instant::now();
+    let mut was_active = false;
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
+        if std::mem::replace(&mut was_active, is_active(ctx)) && !was_active {
+            alarm.forget(ctx).await;
+        }
         let sizes = ctx.mvcc.sizes();
         if sizes.total > sizes.in_use && ctx.quota.is_near(sizes.total) {
             // Tools and alerts compare the total with the quota.

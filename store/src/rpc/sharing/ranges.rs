@@ -44,13 +44,14 @@ impl Context {
     /// Waits for the turn of `flow`. A caller that does not take its responses waits without holding a place.
     pub(in crate::rpc) async fn turn_to_read(&self, flow: &Flow) -> Turn {
         let sharing = self.sharing();
+        let reader = self.reader(flow.prefix.clone());
         loop {
             let turn = sharing.ranges.turn(flow).await;
-            if sharing.unsent.has_room(self.origin()) {
+            if sharing.unsent.has_room(&reader) {
                 return turn;
             }
             drop(turn);
-            sharing.unsent.room(self.origin()).await;
+            sharing.unsent.room(&reader).await;
         }
     }
 }

@@ -22,7 +22,7 @@ const NOSPACE: pb::AlarmType = pb::AlarmType::Nospace;
 fn from<T>(host: u8, message: T) -> Request<T> {
     let remote = Remote::Tcp(([10, 0, 0, host], 1000).into());
     let mut request = Request::new(message);
-    request.extensions_mut().insert(Connection { listener: "client", remote, is_tls: false, certificate: None });
+    request.extensions_mut().insert(Connection { id: 1, listener: "client", remote, is_tls: false, certificate: None });
     request
 }
 
@@ -97,6 +97,36 @@ async fn the_alarm_of_a_lone_writer_ends_by_itself_also_after_a_restart_and_an_o
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_alarm_that_an_operator_raises_after_a_disarm_stays() {
+    simulated::this_thread(1);
+    let directory = tempfile::tempdir().unwrap();
+    let ctx = with_quota();
+    let following = fairlead_task::spawn(run(ctx.clone(), directory.path().into()));
+    let wait = |seconds| tokio::time::sleep(Duration::from_secs(seconds));
+    wait(2).await;
+    fill(&ctx).await;
+    wait(2).await;
+    assert!(ctx.alarms.deactivate(MEMBER, NOSPACE));
+    wait(2).await;
+    ctx.alarms.activate(MEMBER, NOSPACE);
+    delete_and_compact(&ctx).await;
+    wait(60).await;
+    assert!(ctx.alarms.is_active(MEMBER, NOSPACE));
+    following.abort();
+}
+
+#[tokio::test]
+async fn a_put_that_keeps_its_value_costs_that_value() {
+    let ctx = with_quota();
+    put(&ctx, 2, "/leases/a/1", 100).await.unwrap();
+    put(&ctx, 1, "/junk/a/1", 200_000).await.unwrap();
+    let kv = KvService::new(ctx.clone());
+    let keeping = pb::PutRequest { key: "/junk/a/1".into(), ignore_value: true, ..Default::default() };
+    while kv.put(from(1, keeping.clone())).await.is_ok() {}
+    assert!(ctx.size() < QUOTA && !ctx.alarms.no_space());
+}
+
+#[tokio::test(start_paused = true)]
 async fn writes_in_flight_cannot_use_up_the_reserve() {
     let (ctx, single) = context_with(|parts| parts.quota = Quota::from_flag(QUOTA));
     single.stalled.store(true, Ordering::SeqCst);
@@ -121,6 +151,8 @@ async fn a_client_that_takes_no_responses_waits_alone() {
     let mut waiting = Box::pin(futures::future::join_all((0..10).map(|_| list(1).map(|response| response.is_ok()))));
     tokio::time::timeout(Duration::from_secs(60), &mut waiting).await.unwrap_err();
     list(2).await.unwrap();
+    let other = pb::RangeRequest { key: "/c/".into(), range_end: "/c0".into(), ..Default::default() };
+    kv.range(from(1, other)).await.unwrap();
     drop(unsent);
     assert_eq!(waiting.await, [true; 10]);
 }

@@ -91,6 +91,7 @@ impl Context {
     /// Admits a command that grows the state by about `cost` bytes. Keep the result until the command is applied.
     pub(in crate::rpc) async fn claim_space(&self, command: &Command, cost: i64) -> Result<Admitted<'_>, Status> {
         let space = &self.sharing().space;
+        let cost = cost + self.kept_value_bytes(command)?;
         let size = self.size();
         let is_free = space.waiting.load(Ordering::SeqCst) == 0 && space.has_room_in_flight(self.quota.headroom(size));
         if is_free && self.quota.admits(size, cost) {
@@ -99,6 +100,12 @@ impl Context {
         // Boxed, so that the rare wait does not enlarge the future of every write.
         let claim = Box::pin(tokio::time::timeout(self.limits.request_timeout(), self.claim_in_turn(command, cost)));
         claim.await.map_err(|_| TIMEOUT)?
+    }
+
+    /// A put with `ignore_value` writes the stored value again.
+    fn kept_value_bytes(&self, command: &Command) -> Result<i64, Status> {
+        let keeping = command.puts().into_iter().filter(|put| put.ignore_value);
+        Ok(keeping.map(|put| self.mvcc.read(|view| view.live_row_bytes(&put.key))).sum::<Result<i64, _>>()?)
     }
 
     async fn claim_in_turn(&self, command: &Command, cost: i64) -> Result<Admitted<'_>, Status> {
@@ -111,8 +118,8 @@ impl Context {
         let _waiting = Waiting(&space.waiting);
         let _turn = space.prefixes.enter(prefix).await;
         let charges = Arc::clone(&space.charges).lock_owned().await;
-        let tombstone_bytes = charges.tombstone_bytes(self.mvcc.compact_revision());
-        while !space.has_room_in_flight(self.quota.headroom(self.size() - tombstone_bytes)) {
+        let exempt_bytes = charges.exempt_bytes(self.mvcc.compact_revision());
+        while !space.has_room_in_flight(self.quota.headroom(self.size() - exempt_bytes)) {
             space.landed.notified().await;
         }
         if self.quota.admits(self.size(), cost) {

@@ -1,7 +1,7 @@
 //! The bytes of large responses that their clients have not taken yet.
 //!
-//! A client above the bound starts no further large read. That spares its connections with nothing unsent: several apiservers
-//! may share a certificate, and a frozen one must not stall the others.
+//! A client above the bound starts no further large read. That spares each connection's prefixes with nothing unsent:
+//! programs may share a certificate or a proxy, and a frozen one must not stall the others.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -9,8 +9,14 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::Notify;
 
-use super::Origin;
-use crate::base::flow::Client;
+use crate::base::flow::{Client, Flow};
+
+/// One flow on one connection.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct Reader {
+    pub(super) flow: Flow,
+    pub(super) connection: Option<u64>,
+}
 
 pub(in crate::rpc) struct Unsent {
     bytes_max: usize,
@@ -21,13 +27,13 @@ pub(in crate::rpc) struct Unsent {
 #[derive(Default)]
 struct Sums {
     by_client: HashMap<Client, usize>,
-    by_connection: HashMap<Origin, usize>,
+    by_reader: HashMap<Reader, usize>,
 }
 
 /// One response, until it is dropped.
 pub(in crate::rpc) struct Held {
     unsent: Arc<Unsent>,
-    origin: Origin,
+    reader: Reader,
     bytes: usize,
 }
 
@@ -36,24 +42,24 @@ impl Unsent {
         Unsent { bytes_max, bytes: Mutex::default(), sent: Notify::new() }
     }
 
-    pub(in crate::rpc) fn hold(self: &Arc<Self>, origin: &Origin, bytes: usize) -> Held {
+    pub(super) fn hold(self: &Arc<Self>, reader: &Reader, bytes: usize) -> Held {
         let mut sums = self.lock();
-        *sums.by_client.entry(origin.client.clone()).or_default() += bytes;
-        *sums.by_connection.entry(origin.clone()).or_default() += bytes;
-        Held { unsent: Arc::clone(self), origin: origin.clone(), bytes }
+        *sums.by_client.entry(reader.flow.client.clone()).or_default() += bytes;
+        *sums.by_reader.entry(reader.clone()).or_default() += bytes;
+        Held { unsent: Arc::clone(self), reader: reader.clone(), bytes }
     }
 
-    pub(super) fn has_room(&self, origin: &Origin) -> bool {
+    pub(super) fn has_room(&self, reader: &Reader) -> bool {
         let sums = self.lock();
-        sums.by_client.get(&origin.client).is_none_or(|bytes| *bytes < self.bytes_max)
-            || !sums.by_connection.contains_key(origin)
+        sums.by_client.get(&reader.flow.client).is_none_or(|bytes| *bytes < self.bytes_max)
+            || !sums.by_reader.contains_key(reader)
     }
 
     /// Waits until [`Unsent::has_room`].
-    pub(super) async fn room(&self, origin: &Origin) {
+    pub(super) async fn room(&self, reader: &Reader) {
         loop {
             let sent = self.sent.notified();
-            if self.has_room(origin) {
+            if self.has_room(reader) {
                 return;
             }
             sent.await;
@@ -76,8 +82,8 @@ fn subtract<K: Eq + Hash>(sums: &mut HashMap<K, usize>, key: &K, bytes: usize) -
 impl Drop for Held {
     fn drop(&mut self) {
         let mut sums = self.unsent.lock();
-        subtract(&mut sums.by_connection, &self.origin, self.bytes);
-        if subtract(&mut sums.by_client, &self.origin.client, self.bytes) >= self.unsent.bytes_max {
+        subtract(&mut sums.by_reader, &self.reader, self.bytes);
+        if subtract(&mut sums.by_client, &self.reader.flow.client, self.bytes) >= self.unsent.bytes_max {
             self.unsent.sent.notify_waiters();
         }
     }
@@ -88,28 +94,30 @@ mod tests {
     use futures::FutureExt as _;
 
     use super::*;
-    use crate::base::net::Remote;
 
-    fn origin(client: &'static str, port: u16) -> Origin {
-        Origin { client: Client::Named(client.into()), connection: Some(Remote::Tcp(([10, 0, 0, 1], port).into())) }
+    fn reader(client: &'static str, connection: u64) -> Reader {
+        Reader {
+            flow: Flow { client: Client::Named(client.into()), prefix: "/a/".into() },
+            connection: Some(connection),
+        }
     }
 
     #[test]
     fn a_frozen_connection_waits_and_its_siblings_get_one_response_at_a_time() {
         let unsent = Arc::new(Unsent::new(100));
-        let frozen = origin("apiserver", 1);
-        let sibling = origin("apiserver", 2);
+        let frozen = reader("apiserver", 1);
+        let sibling = reader("apiserver", 2);
         let first = unsent.hold(&frozen, 60);
         assert!(unsent.has_room(&frozen));
         let second = unsent.hold(&frozen, 60);
         let mut waiting = Box::pin(unsent.room(&frozen));
         assert!((&mut waiting).now_or_never().is_none());
-        assert!(unsent.has_room(&sibling) && unsent.has_room(&origin("other", 1)));
+        assert!(unsent.has_room(&sibling) && unsent.has_room(&reader("other", 1)));
         let third = unsent.hold(&sibling, 1);
         assert!(!unsent.has_room(&sibling));
         drop(first);
         assert!(waiting.now_or_never().is_some());
         drop((second, third));
-        assert!(unsent.lock().by_client.is_empty() && unsent.lock().by_connection.is_empty());
+        assert!(unsent.lock().by_client.is_empty() && unsent.lock().by_reader.is_empty());
     }
 }

@@ -301,7 +301,7 @@ fn a_union_covers_a_range_exactly_if_it_has_each_key() {
 fn a_certificate_identifies_no_user_through_the_gateway() {
     let certificate = Some(Arc::new(Certificate { common_name: "root".into(), ..Default::default() }));
     let (mut headers, mut extensions) = (http::HeaderMap::new(), http::Extensions::new());
-    extensions.insert(Connection { listener: "client", remote: Remote::Unix, is_tls: true, certificate });
+    extensions.insert(Connection { id: 1, listener: "client", remote: Remote::Unix, is_tls: true, certificate });
     assert_eq!(Credentials::of(&headers, &extensions).common_name(), Some("root".into()));
     headers.insert("grpcgateway-accept", "*/*".parse().unwrap());
     assert_eq!(Credentials::of(&headers, &extensions).common_name(), None);

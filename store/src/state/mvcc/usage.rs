@@ -28,7 +28,7 @@ pub(crate) struct Written<'a> {
     pub(crate) key: &'a [u8],
     pub(crate) is_delete: bool,
     pub(crate) bytes: i64,
-    /// The bytes of the row that it replaced, or 0.
+    /// The bytes of the row that it replaced or deleted, or 0.
     pub(crate) replaced: i64,
     /// The bytes of all later rows.
     pub(crate) later: i64,

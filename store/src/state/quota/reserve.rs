@@ -9,7 +9,7 @@
 //!   could explain. That refuses new keys under large prefixes, and never under small ones.
 //!
 //! Growth and updates have separate accounts, because Kubernetes updates a pod to delete it. Tombstones are not counted, or the
-//! clean-up would use up the reserve. Grants leave no row, so each member charges those that it has admitted to their clients.
+//! clean-up would use up the reserve. For the same reason, a delete refunds as many bytes of updates as its key had. Grants leave no row, so each member charges those that it has admitted to their clients.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
@@ -162,6 +162,25 @@ struct Rows {
     growth_bytes: i64,
     update_bytes: i64,
     tombstone_bytes: i64,
+    /// The bytes of the keys that were deleted, by scope and in all.
+    refunds: Sums,
+    refund_bytes: i64,
+}
+
+impl Rows {
+    fn refunded_bytes(&self) -> i64 {
+        self.refund_bytes.min(self.update_bytes)
+    }
+
+    /// The bytes that clean-ups have added, which do not count against the reserve.
+    fn exempt_bytes(&self) -> i64 {
+        self.tombstone_bytes + self.refunded_bytes()
+    }
+
+    fn taken(&self, used: Use, scope: Scope<&[u8]>) -> i64 {
+        let refund = if used == Use::Update { self.refunds.get(scope) } else { 0 };
+        (self.by_scope.get((used, scope)) - refund).max(0)
+    }
 }
 
 /// Who has taken how much of the reserve. Only the grants cannot be read from the state again.
@@ -173,9 +192,9 @@ pub(crate) struct Charges {
 }
 
 impl Charges {
-    /// The bytes of the tombstones above the quota, as far as they are counted.
-    pub(crate) fn tombstone_bytes(&self, compact_revision: i64) -> i64 {
-        self.rows.as_ref().filter(|rows| rows.compact_revision == compact_revision).map_or(0, |it| it.tombstone_bytes)
+    /// The bytes above the quota that do not count against the reserve, as far as they are known.
+    pub(crate) fn exempt_bytes(&self, compact_revision: i64) -> i64 {
+        self.rows.as_ref().filter(|rows| rows.compact_revision == compact_revision).map_or(0, Rows::exempt_bytes)
     }
 
     /// Forgets everything, once the state is well below its quota.
@@ -196,13 +215,15 @@ impl Charges {
     ) -> Result<Verdict, Error> {
         let size = view.bytes_in_use() + lease_bytes;
         let Charges { rows, grants, sizes } = self;
-        let rows = count(rows, view, quota.reserve() - quota.headroom(size))?;
-        let headroom = quota.headroom(size - rows.tombstone_bytes);
+        // Leaked leases may be the excess, and the newest rows must not be charged for them.
+        let leaked_max = lease_bytes.min(quota.reserve() / 4 * 3);
+        let rows = count(rows, view, quota.reserve() - quota.headroom(size) - leaked_max)?;
+        let headroom = quota.headroom(size - rows.exempt_bytes());
         if headroom <= PUT_OVERHEAD_BYTES {
             return Ok(Verdict::Alarm);
         }
         let excess = quota.reserve() - headroom;
-        let growth = excess - rows.update_bytes;
+        let growth = excess - (rows.update_bytes - rows.refunded_bytes());
         let compacted = if planted::is(Bug::ChargesForgotten) { 0 } else { (growth - rows.growth_bytes).max(0) };
         let mut compacted_of = |scope: Scope<&[u8]>| -> Result<i64, Error> {
             sizes.retain(|_, (_, at)| now - *at < SIZES_VALID_FOR);
@@ -215,14 +236,13 @@ impl Charges {
             }
             Ok(compacted.min(bytes))
         };
-        let taken = |used: Use, scope: Scope<&[u8]>| rows.by_scope.get((used, scope));
         let granted = grants.get(&claim.client).min(lease_bytes);
 
         if claim.is_alone {
             // The last writer that a runaway's refusal has left is alone too, but the excess is not its own.
             let own = match claim.puts.first().map(|put| Scope::Prefix(flow::prefix(&put.key))) {
                 Some(scope) if excess > 0 => {
-                    taken(Use::Growth, scope) + taken(Use::Update, scope) + compacted_of(scope)?
+                    rows.taken(Use::Growth, scope) + rows.taken(Use::Update, scope) + compacted_of(scope)?
                 }
                 _ => lease_bytes,
             };
@@ -242,8 +262,10 @@ impl Charges {
         for put in &claim.puts {
             let used = Use::of(length(&put.key) + length(&put.value), view.live_row_bytes(&put.key)?);
             for (scope, share) in used.shares(&put.key) {
-                let allowed = share * left - taken(used, scope);
-                let is_large = used == Use::Growth && compacted > allowed && compacted_of(scope)? > allowed;
+                let allowed = share * left - rows.taken(used, scope);
+                // Updates can grow a value a little at a time, so the last eighth is not for those of large prefixes.
+                let is_large =
+                    (used == Use::Growth || !may_grow) && compacted > allowed && compacted_of(scope)? > allowed;
                 if allowed < 0 || is_large || (used == Use::Growth && !may_grow) {
                     return Ok(Verdict::Refuse);
                 }
@@ -264,6 +286,8 @@ fn count<'a>(rows: &'a mut Option<Rows>, view: &View<'_>, excess: i64) -> Result
         growth_bytes: 0,
         update_bytes: 0,
         tombstone_bytes: 0,
+        refunds: Sums::default(),
+        refund_bytes: 0,
     });
     view.written_since(counting.counted, &mut |row| {
         let bytes = row.bytes.min(excess - row.later);
@@ -272,6 +296,8 @@ fn count<'a>(rows: &'a mut Option<Rows>, view: &View<'_>, excess: i64) -> Result
         }
         if row.is_delete && !planted::is(Bug::TombstonesCharged) {
             counting.tombstone_bytes += bytes;
+            counting.refund_bytes += row.replaced;
+            Use::Update.shares(row.key).into_iter().for_each(|(scope, _)| counting.refunds.add(scope, row.replaced));
         } else {
             let used = Use::of(row.bytes, row.replaced);
             match used {

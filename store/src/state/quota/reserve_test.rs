@@ -180,6 +180,36 @@ fn a_runaway_stops_at_half_and_its_keys_can_still_be_updated() {
 }
 
 #[test]
+fn all_keys_of_a_runaway_can_be_updated_and_then_deleted_without_a_compaction() {
+    let mut member = Member::new();
+    let mut keys = 0;
+    member.fill(&mut keys, RUNAWAYS[0].0, 5_000);
+    for key in (1..keys).map(RUNAWAYS[0].0) {
+        assert_eq!(member.put(&key, 5_060), Verdict::Admit, "{key}");
+        member.delete(&key, "");
+    }
+    assert_eq!(member.put(LEASE, 300), Verdict::Admit);
+}
+
+#[test]
+fn values_that_grow_a_little_at_a_time_leave_room_for_a_lease() {
+    let mut member = Member::new();
+    member.put(LEASE, 300);
+    let mut sizes = [5_000; 190];
+    (0..190).for_each(|n| assert_eq!(member.put(&RUNAWAYS[0].0(n), 5_000), Verdict::Admit));
+    let mut next = 0;
+    for _ in 0..150 {
+        while member.put(&RUNAWAYS[0].0(next), sizes[next as usize] + 800) == Verdict::Admit {
+            sizes[next as usize] += 800;
+            next = (next + 1) % 190;
+        }
+        member.compact();
+    }
+    assert!(member.size() > QUOTA + RESERVE / 2 && member.size() < QUOTA + RESERVE / 16 * 15, "{}", member.size());
+    assert_eq!(member.put(LEASE, 300), Verdict::Admit);
+}
+
+#[test]
 fn every_put_of_a_transaction_is_checked() {
     let mut member = Member::new();
     member.fill(&mut 0, RUNAWAYS[0].0, 100);
@@ -207,9 +237,12 @@ fn a_lone_writer_raises_the_alarm_at_the_quota_but_the_survivor_of_a_runaway_doe
 #[test]
 fn a_client_that_leaks_leases_leaves_room_for_the_grants_of_others() {
     let mut member = Member::new();
+    (0..200).for_each(|_| assert_eq!(member.put(LEASE, 300), Verdict::Admit));
     while member.grant("leaker") == Verdict::Admit {}
     assert!((member.size() - QUOTA - RESERVE / 2).abs() < 200, "{}", member.size());
     assert_eq!((member.grant("quiet"), member.put("lock/1", 0)), (Verdict::Admit, Verdict::Admit));
+    member.charges = Charges::default();
+    assert_eq!(member.put(LEASE, 300), Verdict::Admit, "after a restart, too");
 }
 
 #[test]
