@@ -33,6 +33,14 @@ use tokio_util::sync::CancellationToken;
 /// How long anything may take to come.
 const COMES_WITHIN: Duration = Duration::from_secs(60);
 
+async fn eventually(what: &str, holds: impl AsyncFn() -> bool) {
+    let begun = Instant::now();
+    while !holds().await {
+        assert!(begun.elapsed() < COMES_WITHIN, "timed out waiting until {what}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
 struct Apiserver {
     port: u16,
     admin: PathBuf,

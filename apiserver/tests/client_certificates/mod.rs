@@ -1,7 +1,6 @@
 //! A whole apiserver with OpenSSL's certificates and P-521 keys, and CA files that are replaced while it runs.
 
 use std::ffi::OsString;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fairlead_apiserver::config::{Config, Request};
@@ -14,8 +13,8 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
-use super::COMES_WITHIN;
 use super::etcd::Etcd;
+use super::eventually;
 
 const DATA: &str = "../lib/tls/testdata";
 
@@ -60,14 +59,6 @@ impl Connection {
 
 const PLAIN: (&str, &str) = ("accept", "application/json");
 const PROXIED: (&str, &str) = ("x-remote-user", "joe");
-
-async fn eventually(what: &str, holds: impl AsyncFn() -> bool) {
-    let begun = Instant::now();
-    while !holds().await {
-        assert!(begun.elapsed() < COMES_WITHIN, "timed out waiting until {what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn openssl_certificates_authenticate_and_replaced_ca_files_apply_to_open_connections() {

@@ -19,14 +19,6 @@ use super::*;
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
-async fn eventually(what: &str, holds: impl AsyncFn() -> bool) {
-    let begun = Instant::now();
-    while !holds().await {
-        assert!(begun.elapsed() < COMES_WITHIN, "not in time: {what}");
-        sleep(Duration::from_millis(20)).await;
-    }
-}
-
 /// Puts keys into the etcd at this URL, once it serves.
 async fn put(url: &str, pairs: &[(&'static str, &'static str)]) {
     let client = Client::connect([url], Options::default()).unwrap();
