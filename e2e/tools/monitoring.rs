@@ -117,10 +117,11 @@ fn promtool(args: &[&str]) {
 
 /// Plays the scrapes one after the other, and checks each of `expected`: a minute, a query, and the label sets whose value is 1.
 fn evaluate(phases: &[Scrape], metrics: &BTreeSet<String>, expected: &[(usize, String, Vec<String>)]) {
-    // Without any target, `FairleadNoTargets` would fire in every test.
-    let target = (!metrics.contains("up")).then(|| json!({"series": r#"up{job="fairlead"}"#, "values": "1x200"}));
     let all: BTreeSet<_> =
         phases.iter().flat_map(Scrape::keys).filter(|series| metrics.contains(name(series))).collect();
+    // Without any target, `FairleadNoTargets` would fire in every test.
+    let target = (all.iter().all(|series| name(series) != "up"))
+        .then(|| json!({"series": r#"up{job="fairlead"}"#, "values": "1x200"}));
     let input = all.into_iter().map(|series| {
         let values =
             phases.iter().flat_map(|scrape| [scrape.get(series).map_or("stale", String::as_str); PHASE_MINUTES]);

@@ -71,7 +71,7 @@ async fn a_full_store_keeps_its_leaders_through_a_restart_and_the_commands_name_
 
 #[tokio::test]
 async fn du_works_on_etcd_and_top_says_why_it_does_not() {
-    let node = Node::new("http", "");
+    let [node] = cluster();
     let _etcd = super::real_etcd(&node);
     assert!(eventually(async || node.client().put(kv::put("/a/b/c", vec![0; 2042])).await.is_ok()).await);
     let endpoints = format!("--endpoints={}", url(node.client_port));
