@@ -45,7 +45,7 @@ readonly progress_seconds=30
 key=$({
     grep -A1 -E '^name = "(librocksdb|lz4|zstd)-sys"$' Cargo.lock
     "$cxx" --version
-    printf '%s\n' "${units[@]}" "$unused" "${flags[@]}" "$patch"
+    printf '%s\n' "${units[@]}" "$unused" "${flags[@]}" "$patch" file-prefix-map
 } | sha256sum | cut -c1-16)
 mkdir -p "$1/rocksdb/$key"
 out=$(realpath "$1/rocksdb/$key")
@@ -78,7 +78,7 @@ compile() {
     [ ! -e "$out/$1.o" ] || return 0
     "$cxx" "${flags[@]}" -I"$rocksdb/rocksdb/include" -I"$rocksdb/rocksdb" -I"$rocksdb" -I"$lz4/liblz4/lib" -I"$zstd/zstd/lib" \
         -I"$rocksdb/rocksdb/third-party/gtest-1.8.1/fused-src" -idirafter "$rocksdb/rocksdb/${patched%/*}" \
-        -c "$out/$1.cc" -o "$out/$1.partial"
+        -ffile-prefix-map="$rocksdb/"= -ffile-prefix-map="$out/"= -c "$out/$1.cc" -o "$out/$1.partial"
     mv "$out/$1.partial" "$out/$1.o"
 }
 

@@ -5,7 +5,8 @@
 # RUSTFLAGS would compile every crate again for each binary, and `cargo rustc` selects one package, whereas dev/scripts/pgo.sh needs
 # both at once. Cargo does not notice a wrapper, so the caller must keep these binaries apart by a profile or a flag.
 set -euo pipefail
-[[ ${CARGO_BIN_NAME-} =~ ^(etcd|fairlead)$ ]] || exec "$@"
+readonly wrapper=${0%/*}/rustc-wrapper.sh
+[[ ${CARGO_BIN_NAME-} =~ ^(etcd|fairlead)$ ]] || exec "$wrapper" "$@"
 
 libraries=$(mktemp -d)
 trap 'rm -rf "$libraries"' EXIT
@@ -30,4 +31,4 @@ fi
 # C23, by the name that GCC 12 knows too.
 "${CC:-cc}" -std=c2x -O2 -Wall -fPIE -c "$(dirname "$0")/../../packaging/link/$source" -o "$libraries/glibc.o"
 # First, because a build script may have added the system's library directory.
-"$1" "${flags[@]}" "${@:2}"
+"$wrapper" "$1" "${flags[@]}" "${@:2}"

@@ -22,6 +22,13 @@ arguments+=("$@")
 # RUSTFLAGS replaces the flags of .cargo/config.toml, and the simulations need this one.
 [[ " ${arguments[*]} " == *' tokio_unstable '* ]] || arguments+=(--cfg tokio_unstable)
 
+# Panic messages name source files. Those of libraries, of generated code and of Rust itself must not tell where this machine keeps them.
+if [[ -n ${CARGO_CRATE_NAME-} ]]; then
+    arguments+=(--remap-path-scope=object "--remap-path-prefix=${RUSTUP_HOME:-$HOME/.rustup}=/rustup")
+    for registry in "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*; do arguments+=("--remap-path-prefix=$registry=/crates"); done
+    [[ -z ${OUT_DIR-} ]] || arguments+=("--remap-path-prefix=$OUT_DIR=/generated/$CARGO_PKG_NAME")
+fi
+
 if [[ ${CARGO_PKG_NAME-} == librocksdb-sys && ${FAIRLEAD_ROCKSDB_VERSION:-$CARGO_PKG_VERSION} != "$CARGO_PKG_VERSION" ]]; then
     echo "error: .cargo/local.toml names RocksDB $FAIRLEAD_ROCKSDB_VERSION, but Cargo.lock has $CARGO_PKG_VERSION: run make setup" >&2
     exit 1
