@@ -5,8 +5,11 @@
 //! Does not: retry. Source: etcd `api/v3rpc/rpctypes/error.go`, `server/etcdserver/apply/apply.go` (which errors come
 //! after a proposal), `server/etcdserver/v3_server.go`.
 
+use std::sync::Arc;
+
 use tonic::{Code, ConnectError, Status};
 
+use super::election::Deposed;
 use super::login::STALE_TOKEN;
 use super::wrong_url;
 
@@ -74,6 +77,12 @@ pub enum Error {
         /// Which.
         lease: i64,
     },
+    /// A [`Term`](crate::Term) has ended, and the write has had no effect.
+    #[error("no longer in the election: {0}")]
+    Deposed(Deposed),
+    /// A [`Cache`](crate::Cache) met a [permanent](Error::is_permanent) error, and is no longer updated.
+    #[error("cache has stopped")]
+    CacheStopped(#[source] Arc<Error>),
     /// An end-point cannot be used as it is written.
     #[error("invalid endpoint {endpoint:?}: {reason}")]
     Endpoint {
@@ -93,6 +102,12 @@ pub enum Error {
     },
 }
 
+impl From<Deposed> for Error {
+    fn from(deposed: Deposed) -> Error {
+        Error::Deposed(deposed)
+    }
+}
+
 impl Error {
     /// True when a write may or may not have taken effect.
     #[must_use]
@@ -106,6 +121,22 @@ impl Error {
         matches!(self, Error::Unanswered { .. }) || self.code() == Some(Code::Unavailable)
     }
 
+    /// True when the call will fail again until the request, the credentials, the permissions or the settings change.
+    #[must_use]
+    pub fn is_permanent(&self) -> bool {
+        match self {
+            Error::Refused { code: Code::OutOfRange | Code::ResourceExhausted, message, .. } => {
+                ["too large", "larger than max"].iter().any(|size| message.contains(size))
+            }
+            Error::Refused { code, .. } => matches!(
+                code,
+                Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated | Code::Unimplemented
+            ),
+            Error::CacheStopped(_) | Error::Endpoint { .. } | Error::Tls { .. } => true,
+            _ => false,
+        }
+    }
+
     /// gRPC's code, where there is one.
     #[must_use]
     pub fn code(&self) -> Option<Code> {
@@ -117,7 +148,8 @@ impl Error {
             Error::Compacted { .. } => Some(Code::OutOfRange),
             Error::LeaseNotFound { .. } => Some(Code::NotFound),
             Error::Cancelled { .. } => Some(Code::Cancelled),
-            Error::Endpoint { .. } | Error::Tls { .. } => None,
+            Error::CacheStopped(cause) => cause.code(),
+            Error::Deposed(_) | Error::Endpoint { .. } | Error::Tls { .. } => None,
         }
     }
 
@@ -255,7 +287,6 @@ fn answered(code: Code, message: &str) -> Fate {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::Arc;
 
     #[test]
     fn only_what_cannot_have_been_applied_is_a_refusal() {

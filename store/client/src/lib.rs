@@ -11,6 +11,9 @@
 //! - a [`Watch`] goes on at another end-point where it was cut off, without gap or repeat;
 //! - a [`KeepAlive`] renews a lease at whatever end-point answers, and says so when its own clock says that it is lost.
 //!
+//! [`Txn`] builds transactions, [`Client::campaign`] elects a leader whose writes are fenced, and [`Client::cache`] keeps a copy of
+//! a prefix. `docs/store/rust-client.md` has a complete program.
+//!
 //! ```no_run
 //! use fairlead_etcd_client::{Client, Options, Update, kv};
 //!
@@ -31,12 +34,16 @@
 //! [`Client::with_credentials`] adds a user name and password. A call whose token is rejected had no effect, and is sent again
 //! after a new login.
 //!
-//! Does not: cache, discover members.
+//! Does not: discover members.
 
 mod auth;
+mod backoff;
+mod cache;
 mod call;
 mod channel;
 mod cluster_check;
+pub mod compare;
+mod election;
 mod endpoints;
 mod error;
 mod health;
@@ -45,29 +52,38 @@ mod lease;
 mod login;
 mod maintenance;
 mod members;
+#[cfg(feature = "planted")]
+pub mod planted;
+#[cfg(not(feature = "planted"))]
+mod planted;
 mod probe;
 mod replacement;
 mod request_id;
 mod tls;
 mod trace_context;
 mod transfer;
+mod txn;
 mod watch;
 mod wrong_url;
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use cache::{Batch, Cache, Change, Changes, Snapshot};
 pub use channel::{Channel, ConnectOptions};
 pub use cluster_check::FirstCluster;
+pub use election::{Deposed, Observer, Term};
 pub use error::{BoxError, Error};
 pub use fairlead_proto::etcd::{authpb, etcdserverpb as pb, mvccpb};
 pub use fairlead_proto::usage;
 pub use kv::RangeStream;
 pub use lease::{KeepAlive, Lost};
 pub use login::Credentials;
-pub use maintenance::SnapshotStream;
+pub use maintenance::{SnapshotStream, reports_progress_in_order};
 pub use tls::{Identity, Tls, TlsOptions};
 pub use trace_context::with_traceparent;
+pub use txn::{Operation, Txn};
 pub use watch::{Update, Watch, WatchMonitor, WatchOptions};
 
 use endpoints::Endpoints;
@@ -75,6 +91,9 @@ use health::Endpoint;
 use login::Login;
 use request_id::RequestIds;
 use transfer::Transfer;
+
+/// Keys in each response while a cache lists its prefix.
+const PAGE_SIZE: i64 = 500;
 
 /// How a client behaves.
 #[derive(Clone, Debug)]
@@ -110,6 +129,7 @@ pub struct Client {
     patience: Option<Duration>,
     request_ids: Option<Arc<RequestIds>>,
     has_watch_connections: bool,
+    page_size: i64,
 }
 
 impl Client {
@@ -141,7 +161,15 @@ impl Client {
         let none = || Error::Endpoint { endpoint: String::new(), reason: "no endpoint was specified".to_owned() };
         let endpoints = Endpoints::new(channels).ok_or_else(none)?;
         let (endpoints, options) = (Arc::new(endpoints), Arc::new(options));
-        Ok(Client { endpoints, options, login: None, patience: None, request_ids: None, has_watch_connections: false })
+        Ok(Client {
+            endpoints,
+            options,
+            login: None,
+            patience: None,
+            request_ids: None,
+            has_watch_connections: false,
+            page_size: PAGE_SIZE,
+        })
     }
 
     /// Sends no requests to an endpoint that belongs to another cluster than most. The first request waits until a majority
@@ -163,6 +191,12 @@ impl Client {
     #[must_use]
     pub fn with_watch_connections(self) -> Client {
         Client { has_watch_connections: true, ..self }
+    }
+
+    /// Has caches list this many keys in each request, instead of 500. With large values, a page must still arrive in time.
+    #[must_use]
+    pub fn with_page_size(self, keys: NonZeroU32) -> Client {
+        Client { page_size: keys.get().into(), ..self }
     }
 
     /// Gives a read this long, at one endpoint and in all, so that a slow member's response is not given up.
@@ -202,6 +236,11 @@ impl Client {
         self.endpoints.len()
     }
 }
+
+/// Compiles the manual's programs.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/store/rust-client.md")]
+struct Manual;
 
 #[cfg(test)]
 mod mod_test;

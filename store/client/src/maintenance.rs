@@ -133,3 +133,39 @@ impl SnapshotStream {
         part.map_err(|status| Error::from_status(Effect::Read, "snapshot stream", status))
     }
 }
+
+/// Whether a member of this version answers [`Watch::request_progress`](crate::Watch::request_progress) only after the events
+/// before it. Older releases of etcd may not (etcd issues 15220, 17507), and the watch then skips those events.
+#[must_use]
+pub fn reports_progress_in_order(version: &str) -> bool {
+    let mut numbers = version.split(['.', '-', '+']).map(|part| part.parse::<u32>().unwrap_or_default());
+    let mut number = || numbers.next().unwrap_or_default();
+    match (number(), number(), number()) {
+        (3, 4, patch) => patch >= 31,
+        (3, 5, patch) => patch >= 13,
+        version => version >= (3, 6, 0),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_is_trusted_from_the_releases_on_that_have_it_in_order() {
+        for (version, trusted) in [
+            ("3.4.23", false),
+            ("3.4.31", true),
+            ("3.5.0", false),
+            ("3.5.12", false),
+            ("3.5.13", true),
+            ("3.6.0-rc.1", true),
+            ("3.7.1", true),
+            ("4.0.0", true),
+            ("3.3.27", false),
+            ("", false),
+        ] {
+            assert_eq!(reports_progress_in_order(version), trusted, "{version}");
+        }
+    }
+}
