@@ -114,10 +114,10 @@ impl PodSpec {
         peak
     }
 
-    /// `Guaranteed`, `Burstable` or `BestEffort`.
+    /// `Guaranteed`, `Burstable` or `BestEffort`, as the apiserver computes it. Pod-level resources replace the containers', even
+    /// if they are empty, as in Kubernetes 1.36.
     pub fn qos_class(&self) -> &'static str {
-        let pod_level = self.resources().filter(|each| !each.requests().is_empty() || !each.limits().is_empty());
-        let all: Vec<&ResourceRequirements> = match pod_level {
+        let all: Vec<&ResourceRequirements> = match self.resources() {
             Some(resources) => vec![resources],
             None => self.all_containers().map(Container::resources).collect(),
         };

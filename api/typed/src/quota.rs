@@ -101,9 +101,6 @@ pub fn of_resource_claim(claim: &ResourceClaim) -> Amounts {
 
 type Requirement = ScopedResourceSelectorRequirement;
 
-/// Gives a pod's QoS class.
-pub type QosClass = fn(&Pod) -> &'static str;
-
 /// A quota's scopes, each with its requirement if it has one.
 pub fn scopes(spec: &ResourceQuotaSpec) -> impl Iterator<Item = (&str, Option<&Requirement>)> {
     let requirements = spec.scope_selector().into_iter().flat_map(|selector| selector.match_expressions());
@@ -111,10 +108,10 @@ pub fn scopes(spec: &ResourceQuotaSpec) -> impl Iterator<Item = (&str, Option<&R
 }
 
 /// Whether an object of `resource`, given as `plural.group`, is in a scope.
-pub fn is_in(scope: (&str, Option<&Requirement>), resource: &str, object: &Object, qos_class: QosClass) -> bool {
+pub fn is_in(scope: (&str, Option<&Requirement>), resource: &str, object: &Object) -> bool {
     let (name, requirement) = scope;
     match resource {
-        PODS => has_pod(name, requirement, Pod::from_ref(object), qos_class),
+        PODS => has_pod(name, requirement, Pod::from_ref(object)),
         VOLUME_CLAIMS => {
             name == "VolumeAttributesClass" && has_claim(requirement, PersistentVolumeClaim::from_ref(object))
         }
@@ -122,11 +119,11 @@ pub fn is_in(scope: (&str, Option<&Requirement>), resource: &str, object: &Objec
     }
 }
 
-fn has_pod(scope: &str, requirement: Option<&Requirement>, pod: &Pod, qos_class: QosClass) -> bool {
+fn has_pod(scope: &str, requirement: Option<&Requirement>, pod: &Pod) -> bool {
     let spec = pod.spec();
     match scope {
         "Terminating" | "NotTerminating" => spec.active_deadline_seconds().is_some() == (scope == "Terminating"),
-        "BestEffort" | "NotBestEffort" => (qos_class(pod) == "BestEffort") == (scope == "BestEffort"),
+        "BestEffort" | "NotBestEffort" => (spec.qos_class() == "BestEffort") == (scope == "BestEffort"),
         "PriorityClass" => satisfies(requirement, &[spec.priority_class_name()]),
         "CrossNamespacePodAffinity" => {
             affinity_terms(pod).iter().any(|term| !term.namespaces().is_empty() || term.namespace_selector().is_some())

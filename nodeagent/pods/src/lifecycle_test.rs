@@ -13,6 +13,22 @@ use crate::testing::{TestNode, moment};
 const APP: &str = "containers: [{name: c, image: 'app:1'}]";
 
 #[tokio::test(start_paused = true)]
+async fn a_pod_is_reported_whatever_class_the_apiserver_has_recorded() {
+    let node = TestNode::fake();
+    node.run("empty", "resources: {}, containers: [{name: c, image: 'app:1', resources: {requests: {cpu: 10m}}}]")
+        .await;
+    // A copy of another pod, with the resources removed.
+    let status = "{phase: Pending, qosClass: Guaranteed}";
+    let copy = format!("{{metadata: {{name: copy}}, spec: {{nodeName: n1, {APP}}}, status: {status}}}");
+    node.cluster.create::<Pod>(parse(&copy));
+    moment().await;
+    for (name, class) in [("empty", "BestEffort"), ("copy", "Guaranteed")] {
+        let pod = node.pod(name);
+        assert_eq!((pod.status().phase(), pod.status().qos_class()), ("Running", class), "{name}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_pod_starts_without_a_timer_and_with_one_write() {
     let node = TestNode::fake();
     node.run("p", APP).await;

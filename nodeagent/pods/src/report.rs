@@ -20,7 +20,8 @@ use crate::status::TRANSIENT;
 /// How long a status waits for work in flight, so that a quick start is one write.
 const BATCH_DELAY: Duration = Duration::from_millis(500);
 
-const OWNED: [&str; 15] = [
+/// `qosClass` is not among them: the apiserver sets it when the pod is created, and rejects a status that changes it.
+const OWNED: [&str; 14] = [
     "allocatedResources",
     "containerStatuses",
     "ephemeralContainerStatuses",
@@ -32,7 +33,6 @@ const OWNED: [&str; 15] = [
     "phase",
     "podIP",
     "podIPs",
-    "qosClass",
     "reason",
     "resources",
     "startTime",

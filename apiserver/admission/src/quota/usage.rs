@@ -8,7 +8,7 @@ use fairlead_api::gvk::GroupResource;
 use fairlead_api::object::{Object, Value};
 use fairlead_api::quantity::Quantity;
 use fairlead_kinds::check::resources::{is_extended, is_huge_page, is_native, quantity};
-use fairlead_kinds::{pod_class, pod_needs};
+use fairlead_kinds::pod_needs;
 use fairlead_typed::Kind as _;
 use fairlead_typed::core_v1::{PersistentVolumeClaim, ScopedResourceSelectorRequirement, Service};
 use fairlead_typed::quota::{
@@ -154,5 +154,5 @@ pub(super) fn is_in(
     resource: &GroupResource,
     object: &Object,
 ) -> bool {
-    quota::is_in(scope, &resource.to_string(), object, |pod| pod_class(pod.fields.get("spec").unwrap_or(&Value::Null)))
+    quota::is_in(scope, &resource.to_string(), object)
 }

@@ -74,6 +74,26 @@ async fn scopes_select_pods() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_pod_counts_in_the_class_that_the_apiserver_gives_it() {
+    let full = "limits: {cpu: 1, memory: 1Gi}";
+    for (of_container, spec, class) in [
+        ("", "resources: {}", "BestEffort"),
+        (full, "resources: {}", "BestEffort"),
+        (full, "resources: {requests: {}, limits: {}}", "BestEffort"),
+        (full, "", "Guaranteed"),
+        ("", "resources: {requests: {cpu: 1}}", "Burstable"),
+        ("", "resources: {limits: {cpu: 1, memory: 1Gi}}", "Guaranteed"),
+    ] {
+        let cluster = &Cluster::new();
+        create_pod(cluster, "a", of_container, spec);
+        let pod = cluster.get::<Pod>("a");
+        assert_eq!([pod.status().qos_class(), pod.spec().qos_class()], [class; 2], "{of_container}; {spec}");
+        let _running = start(cluster, "hard: {pods: 9}, scopes: [BestEffort]").await;
+        assert_eq!(used(cluster), format!("pods={}", u8::from(class == "BestEffort")), "{of_container}; {spec}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn services_volumes_and_devices_are_charged() {
     let cluster = &Cluster::new();
     cluster.apply(

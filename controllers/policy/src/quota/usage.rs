@@ -69,5 +69,5 @@ fn of_pod(pod: &Pod, now: Instant) -> Amounts {
 
 /// Whether an object is in all of a quota's scopes.
 pub(super) fn is_covered(spec: &ResourceQuotaSpec, resource: &str, object: &Object) -> bool {
-    scopes(spec).all(|scope| is_in(scope, resource, object, |pod| pod.spec().qos_class()))
+    scopes(spec).all(|scope| is_in(scope, resource, object))
 }
