@@ -72,7 +72,7 @@ pub(crate) fn promise(invariant: InvariantId, external: &External) -> Option<&'s
 }
 
 /// The successes and delays of each kind of request, of watch events and of lease expiry. `None` for other histories.
-pub(crate) fn table(history: &History) -> Option<Table> {
+pub(super) fn table(history: &History) -> Option<Table> {
     let bound = bound(&External::of(history.header())?).unwrap_or(u64::MAX);
     let evidence = Evidence::gather(history);
     let attempts = attempts::attempts(&evidence);
@@ -98,14 +98,14 @@ fn bound(external: &External) -> Option<u64> {
     Some(external.bound_ms?.saturating_mul(SECOND / 1_000))
 }
 
-fn seconds(nanoseconds: u64) -> String {
+pub(super) fn seconds(nanoseconds: u64) -> String {
     format!("{:.1} s", nanoseconds as f64 / SECOND as f64)
 }
 
 /// Why a guarantee cannot be checked from the clients' side.
 fn out_of_reach(invariant: InvariantId, external: &External) -> Option<&'static str> {
     Some(match invariant.0 {
-        5 | 14 | 15 | 18 | 19 | 36..=43 | 45 | 46 => "needs a fault that the suite injects itself",
+        5 | 14 | 15 | 18 | 19 | 36..=43 | 45 | 46 | 94 | 95 => "needs a fault that the suite injects itself",
         7 => "the run does not compact",
         9 => "HashKV would read other clients' data",
         13 | 29 | 33 => "needs the members' processes, metrics or logs",

@@ -24,6 +24,7 @@ mod listings;
 mod liveness;
 mod lock;
 mod membership;
+mod neighbour;
 mod old_reads;
 mod once;
 mod panics;
@@ -47,11 +48,12 @@ use std::time::{Duration, Instant};
 
 use evidence::Evidence;
 pub(crate) use evidence::{Op, Run, floors, operations, runs};
-pub(crate) use external::{FaultFreeClock, NEVER_SUCCEEDED, promise as external_promise, rejected_unknowns, table};
+pub(crate) use external::{FaultFreeClock, NEVER_SUCCEEDED, promise as external_promise, rejected_unknowns};
 pub(crate) use lease::kept::EXPIRED_EARLY;
 pub(crate) use liveness::ELECTIONS_MAX;
 pub use verdict::{COUNTER_EXAMPLE_MAX, COVERAGE, InvariantId, Judged, Verdict, Violation};
 
+use crate::external::Table;
 use crate::history::History;
 use crate::history::external::External;
 
@@ -219,7 +221,7 @@ const CHECKERS: &[Checker] = &[
     checker(
         41,
         "lease survives",
-        "a lease and its lock survive sick members while the client keeps trying to renew it",
+        "a lease and its lock survive sick members and neighbours while the client keeps trying to renew it",
         lease::survives::check,
     ),
     checker(
@@ -255,6 +257,13 @@ const CHECKERS: &[Checker] = &[
         listings::members,
     ),
     checker(49, "removed", "a removed or wiped member serves no write and no linearizable read", membership::removed),
+    checker(94, "quiet leader", "beside a neighbour, a Lease that is renewed by Txn is not lost", neighbour::lease),
+    checker(
+        95,
+        "prompt expiry",
+        "behind many expiring leases, a dead holder's lock is at most 2 s late",
+        neighbour::expiry,
+    ),
 ];
 
 /// The first guarantee that is about watches; those below it are about keys and members.
@@ -359,6 +368,11 @@ fn taken(next: &AtomicUsize) -> Option<(usize, &'static Checker)> {
     CHECKERS.get(at).map(|checker| (at, checker))
 }
 
+/// The successes and delays of a run on an external store or beside a neighbour. `None` for other histories.
+pub(crate) fn table(history: &History) -> Option<Table> {
+    external::table(history).or_else(|| neighbour::table(history))
+}
+
 /// Every guarantee that is judged: its id, the checker, and what it promises.
 pub fn guarantees() -> impl Iterator<Item = (InvariantId, &'static str, &'static str)> {
     CHECKERS.iter().map(|checker| (checker.invariant, checker.name, checker.promise))
@@ -370,6 +384,8 @@ mod backup_test;
 mod check_test;
 #[cfg(test)]
 mod kernel_faults_test;
+#[cfg(test)]
+mod neighbour_test;
 #[cfg(test)]
 mod operations_test;
 #[cfg(test)]

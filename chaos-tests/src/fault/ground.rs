@@ -89,8 +89,9 @@ impl Ground {
         let operator =
             Operator::new(Arc::clone(&recorder), seats.clone(), lull.clone(), plan.seed, cluster.dir().to_owned());
         // A put that is refused for want of space is in the log all the same: what it says there is not what happened.
-        // The load on sick members is purged from the log before the run could read it.
-        let logged = matches!(program, Target::Fairlead(_)) && !plan.may_run_full() && plan.sicknesses().is_empty();
+        // The load on sick members, and a neighbour's, is purged from the log before the run could read it.
+        let is_purged = !plan.sicknesses().is_empty() || plan.neighbour().is_some();
+        let logged = matches!(program, Target::Fairlead(_)) && !plan.may_run_full() && !is_purged;
         Ok(Ground {
             cluster,
             recorder,

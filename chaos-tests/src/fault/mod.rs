@@ -28,6 +28,7 @@ pub(crate) mod leadership;
 pub mod ledger;
 mod links;
 mod machines;
+pub(crate) mod neighbour;
 mod no_space;
 mod pause;
 mod power_cut;

@@ -53,17 +53,23 @@ impl Fault for NoSpace {
         let Some(deleted) = deleted.filter(|deleted| matches!(deleted.answer, Answer::Delete(_))) else {
             return Err(Error::of_cluster("delete", "see the history"));
         };
-        session.ask(Request::Compact(Compact { revision: deleted.revision, physical: true })).await;
-        for member in ground.cluster.members() {
-            // Ours gives space back by itself and answers at once.
-            defragment(member.client_url()).await.map_err(|error| Error::of_cluster("defragment", error))?;
-        }
-        let disarmed = disarm(ground).await?;
-        let put = Put { key: "fill".to_owned(), value: "over".to_owned(), ..Put::default() };
-        match session.ask(Request::Put(put)).await.ok() {
-            Some(_) => Ok(figures([("disarmed", disarmed)])),
-            None => Err(Error::of_cluster("take a write again", "see the history")),
-        }
+        release(ground, deleted.revision).await
+    }
+}
+
+/// Gives the space of what was deleted up to `revision` back, and ends any alarm.
+pub(super) async fn release(ground: &Ground, revision: i64) -> Result<Figures, Error> {
+    let mut session = ground.session(0)?;
+    session.ask(Request::Compact(Compact { revision, physical: true })).await;
+    for member in ground.cluster.members() {
+        // Ours gives space back by itself and answers at once.
+        defragment(member.client_url()).await.map_err(|error| Error::of_cluster("defragment", error))?;
+    }
+    let disarmed = disarm(ground).await?;
+    let put = Put { key: "fill".to_owned(), value: "over".to_owned(), ..Put::default() };
+    match session.ask(Request::Put(put)).await.ok() {
+        Some(_) => Ok(figures([("disarmed", disarmed)])),
+        None => Err(Error::of_cluster("take a write again", "see the history")),
     }
 }
 

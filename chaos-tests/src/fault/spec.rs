@@ -8,11 +8,13 @@ use tokio::time::Instant;
 
 use super::{
     DataFile, Fault, FileDamage, Firewall, MemberFlags, Sickness, Victims, archive, backup, clock, compaction, corrupt,
-    disk_full, fail_fsync, figures, flags, incident, kill, lag, late_link, links, no_space, pause, power_cut,
-    round_trip, slow_fsync, stale_replies, terminate, transfer, upgrade,
+    disk_full, fail_fsync, figures, flags, incident, kill, lag, late_link, links, neighbour, no_space, pause,
+    power_cut, round_trip, slow_fsync, stale_replies, terminate, transfer, upgrade,
 };
 use crate::cluster::proxy::LinkState;
 use crate::history::Figures;
+use crate::history::neighbour::NEIGHBOUR;
+use crate::traffic::etcd::Neighbour;
 
 /// Which fault, and how much.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -91,6 +93,8 @@ pub enum Spec {
         /// Bytes to write at most.
         bytes: u64,
     },
+    /// A neighbour and a quiet client use the members. A plan has at most one. Not in simulation.
+    Neighbour(Neighbour),
     /// The members restart with other flags, which they keep for the rest of the run.
     Flags(MemberFlags),
     /// One direction of one link of the member is held, then released request by request.
@@ -276,6 +280,7 @@ pub const NAMES: &[(&str, &str)] = &[
     ("F-78", "auth changes"),
     ("F-79", "cluster restored from a backup"),
     ("F-99", "archive and point-in-time restores"),
+    ("F-101", "a neighbour floods the store or fills its quota"),
 ];
 
 impl Spec {
@@ -303,6 +308,7 @@ impl Spec {
             Spec::Compact { .. } => "F-72",
             Spec::Lag { .. } => "F-73",
             Spec::NoSpace { .. } => "F-74",
+            Spec::Neighbour(_) => NEIGHBOUR,
             Spec::LateLink { .. } => "F-35",
             Spec::StaleReplies { .. } => "F-36",
             Spec::RoundTrip { .. } => "F-37",
@@ -460,6 +466,7 @@ impl Spec {
             Spec::Compact { every_ms } => Box::new(compaction::Compaction::new(*every_ms)),
             Spec::Lag { entries, writers } => Box::new(lag::Lag::new(number, *entries, *writers)),
             Spec::NoSpace { bytes } => Box::new(no_space::NoSpace::new(*bytes)),
+            Spec::Neighbour(it) => Box::new(neighbour::Crowding::new(number, *it)),
             Spec::Flags(flags) => Box::new(flags::Flags::new(number, *flags)),
             Spec::LateLink { inbound } => Box::new(late_link::LateLink::new(number, *inbound)),
             Spec::StaleReplies { must_depose } => Box::new(stale_replies::StaleReplies::new(number, *must_depose)),
@@ -503,6 +510,7 @@ mod tests {
             Spec::Compact { every_ms: 1 },
             Spec::Lag { entries: 1, writers: 1 },
             Spec::NoSpace { bytes: 1 },
+            Spec::Neighbour(Neighbour::Writers { clients: 1 }),
             Spec::Flags(MemberFlags::timing(1, 5)),
             Spec::LateLink { inbound: true },
             Spec::StaleReplies { must_depose: true },

@@ -18,6 +18,7 @@ pub(crate) mod external;
 mod file;
 pub(crate) mod incident;
 pub(crate) mod names;
+pub(crate) mod neighbour;
 mod plane;
 pub(crate) mod rejection;
 mod request;

@@ -22,7 +22,7 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 pub(crate) use call::{note_json, until_serving};
-pub(crate) use incident::hosts;
+pub(crate) use incident::{Holder, hosts};
 #[cfg(feature = "simulation")]
 pub(crate) use restore::Restore;
 pub(crate) use restore::{Epoch, epochs};

@@ -29,7 +29,7 @@ pub use index::index;
 pub use measure::{Band, Ends, Gaps};
 pub use page::document;
 pub(crate) use page::table_section;
-pub use summary::{Disturbed, Guarantee, Reproduce, SUMMARY_SCHEMA, Summary, Word};
+pub use summary::{Delays, Disturbed, Guarantee, Reproduce, SUMMARY_SCHEMA, Summary, Word};
 
 use crate::check::{self, Judged};
 use crate::external::Table;
@@ -71,7 +71,7 @@ impl Report {
         Report::with(history, judged, file, check::table(history).as_ref())
     }
 
-    /// `table` ends the page of a run on an external store.
+    /// `table` ends the page of a run on an external store or beside a neighbour.
     fn with(
         history: &History,
         judged: &[Judged],
@@ -80,7 +80,7 @@ impl Report {
     ) -> Result<Report, serde_json::Error> {
         let facts = Facts::of(history);
         let measured = Measured::of(&facts);
-        let summary = Summary::of(&facts, &measured, judged, file);
+        let summary = Summary::of(&facts, &measured, judged, file, table);
         Ok(Report {
             html: page::page(&facts, &measured, &summary, table),
             junit: junit::junit(&summary),

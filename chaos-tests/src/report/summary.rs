@@ -9,6 +9,7 @@ use super::external::known_bug;
 use super::facts::{Facts, Injected};
 use super::measure::{Band, Ends, Gaps, Measured};
 use crate::check::{self, InvariantId, Judged, guarantees};
+use crate::external::{Row, Table};
 use crate::history::external::External;
 use crate::history::names::Names;
 use crate::history::{Line, SIMULATION};
@@ -46,12 +47,37 @@ pub struct Summary {
     pub faults: Vec<Disturbed>,
     /// Rates and latencies under them.
     pub bands: Vec<Band>,
+    /// The rows of the page's table of successes and delays, if it has one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub delays: Vec<Delays>,
     /// Every checker's word.
     pub guarantees: Vec<Guarantee>,
     /// What the harness failed at.
     pub doubts: Vec<String>,
     /// Commands that lead back to this run.
     pub reproduce: Vec<Reproduce>,
+}
+
+/// How one kind of request went.
+#[derive(Clone, Debug, Serialize)]
+pub struct Delays {
+    /// The kind of request, or of what else a client waits for.
+    pub kind: String,
+    /// How many succeeded.
+    pub succeeded: usize,
+    /// How many got an unexpected error or no response.
+    pub failed: usize,
+    /// The median of the successes; `None` without one.
+    pub p50_ms: Option<f64>,
+    /// The slowest success.
+    pub max_ms: Option<f64>,
+}
+
+impl Delays {
+    fn of(row: &Row) -> Delays {
+        let [p50_ms, max_ms] = [0, 2].map(|index| row.delays.map(|all| all[index].as_micros() as f64 / 1e3));
+        Delays { kind: row.kind.clone(), succeeded: row.succeeded, failed: row.failed + row.unanswered, p50_ms, max_ms }
+    }
 }
 
 /// A fault, and how writes went around it.
@@ -110,7 +136,13 @@ pub struct Reproduce {
 
 impl Summary {
     /// Sums a run up; `file` is where its history is.
-    pub(super) fn of(facts: &Facts<'_>, measured: &Measured, judged: &[Judged], file: &str) -> Self {
+    pub(super) fn of(
+        facts: &Facts<'_>,
+        measured: &Measured,
+        judged: &[Judged],
+        file: &str,
+        table: Option<&Table>,
+    ) -> Self {
         let header = facts.history.header();
         let plan = header.plan.as_ref();
         let scenario = plan.and_then(|plan| plan.get("scenario")?.as_str()).unwrap_or("-").to_owned();
@@ -146,6 +178,7 @@ impl Summary {
             watches: facts.watches.len(),
             faults: facts.faults.iter().map(disturbed).collect(),
             bands: measured.bands.clone(),
+            delays: table.iter().flat_map(|table| &table.rows).map(Delays::of).collect(),
             guarantees: judged.iter().map(guarantee).collect(),
             doubts: facts.doubts.iter().map(|why| (*why).to_owned()).collect(),
             reproduce: reproduce(facts, &scenario, judged, file),

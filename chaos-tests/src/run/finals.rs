@@ -45,10 +45,10 @@ where
     }
 }
 
-/// Reads everything, in ranges that the recorder can hold, each from another member; whether all of it succeeded.
-pub(super) async fn read_all(ground: &Ground) -> Result<bool, Error> {
+/// Reads all keys from `first` on, in ranges that the recorder can hold, each from another member; whether all of it succeeded.
+pub(super) async fn read_all(ground: &Ground, first: &str) -> Result<bool, Error> {
     let mut session = ground.session(0)?;
-    let (mut from, mut complete) = ("\0".to_owned(), true);
+    let (mut from, mut complete) = (first.to_owned(), true);
     loop {
         let end = boundary(ground, &from).await;
         let range = Range { key: from.clone(), end: Some(end.clone().unwrap_or("\0".to_owned())), ..Range::default() };

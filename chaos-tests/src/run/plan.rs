@@ -4,8 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::fault::{Sickness, Spec};
 use crate::history::Limits;
+use crate::history::neighbour::RECORDED_FROM;
 use crate::nemesis::Planned;
-use crate::traffic::etcd::Crowd;
+use crate::traffic::etcd::{Crowd, Neighbour};
 
 /// What a run does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,6 +73,16 @@ impl Plan {
             Spec::Archive { revisions, times } => Some((revisions.into(), times.into())),
             _ => None,
         })
+    }
+
+    /// The neighbour of its [`Spec::Neighbour`].
+    pub(crate) fn neighbour(&self) -> Option<Neighbour> {
+        self.faults().find_map(|fault| if let Spec::Neighbour(it) = fault { Some(*it) } else { None })
+    }
+
+    /// The lowest key that the run watches, and reads at its end.
+    pub(crate) fn first_key(&self) -> &'static str {
+        if self.neighbour().is_some() { RECORDED_FROM } else { "\0" }
     }
 
     /// The faults of its schedule.

@@ -239,7 +239,7 @@ async fn play_epochs(
     let mut doubts = Vec::new();
     let describe = |planned: &Planned| (planned.at_ms, planned.for_ms, Some(planned.fault.clone()));
     for (number, epoch) in epochs(&plan.schedule, plan.safety_ms, describe).iter().enumerate() {
-        let mut playing = Playing::start(ground)?;
+        let mut playing = Playing::start(ground, plan)?;
         let played = playing.play(plan, number, epoch, nemesis).await;
         let listing = std::mem::take(&mut playing.listing);
         processes.extend(playing.end().await);
@@ -276,12 +276,12 @@ struct Playing {
 }
 
 impl Playing {
-    fn start(ground: &Arc<Ground>) -> Result<Playing, Error> {
+    fn start(ground: &Arc<Ground>, plan: &Plan) -> Result<Playing, Error> {
         let seats = ground.proxied_seats();
         let mut playing = Playing {
             ground: Arc::clone(ground),
             watcher: fairlead_task::spawn(watcher::watch(Arc::clone(ground))),
-            scribes: Some(Scribes::start(&ground.recorder, &seats)?),
+            scribes: Some(Scribes::start_on((plan.first_key(), "\0"), &ground.recorder, &seats)?),
             seats: Arc::new(seats),
             processes: HashSet::new(),
             listing: Listing::default(),
@@ -317,6 +317,9 @@ impl Playing {
         let ground = Arc::clone(&self.ground);
         let recorder = &ground.recorder;
         let timeout = Duration::from_millis(plan.request_ms);
+        if let Some(neighbour) = plan.neighbour() {
+            fault::neighbour::prepare(&ground, neighbour).await?;
+        }
         let traffic = Traffic::start(&plan.crowds, number, plan.seed, timeout, &self.seats, recorder, &ground.lull)?;
         up_to_speed(recorder, plan.limits.rate_floor).await;
         recorder.phase(Phase::WarmUp);
@@ -348,7 +351,7 @@ impl Playing {
         recorder.phase(Phase::End);
         ground.operator.audit().await;
         let revision = finals::converge(&ground, Duration::from_millis(plan.limits.converge_ms)).await;
-        if !finals::read_all(&ground).await? {
+        if !finals::read_all(&ground, plan.first_key()).await? {
             doubt(recorder, &mut doubts, "a final read failed".to_owned());
         }
         finals::hashes(&ground, revision).await;

@@ -9,6 +9,7 @@ pub(crate) mod build;
 mod expected;
 mod firewall;
 mod incidents;
+mod neighbours;
 mod operations;
 mod profile;
 mod table;

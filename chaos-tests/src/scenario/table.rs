@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::build::{Setting, crowd, everybody, lag, plan, schedule, snapshots_often, some};
+use super::neighbours::{LEASES, LISTS, QUOTA, SORTS, WATCHERS, WRITERS, scenario as neighbour};
 use super::{How, Scenario, archive, firewall, incidents, operations, uneven};
 use crate::fault::{Damage, Sickness, Spec};
 use crate::model::random::Random;
@@ -166,6 +167,31 @@ pub static ALL: &[Scenario] = &[
         incidents::rolling_renewals,
     ),
     planned("standby", "a learner is promoted after all voters are lost, and they return", incidents::standby),
+    neighbour!("writers", WRITERS, "a quiet client beside 256 writers of 100 kB"),
+    neighbour!("writers-kill", WRITERS, "neighbour-writers, and a member is killed"),
+    neighbour!("writers-long", WRITERS, "neighbour-writers-kill for 10 minutes"),
+    neighbour!(
+        "slow-link",
+        WRITERS,
+        "a quiet client beside 256 writers of 100 kB at one member, with links of 100 Mbit/s"
+    ),
+    neighbour!("slow-link-kill", WRITERS, "neighbour-slow-link, and a member is killed"),
+    neighbour!("slow-link-long", WRITERS, "neighbour-slow-link-kill for 10 minutes"),
+    neighbour!("lists", LISTS, "a quiet client beside 6 loops of unpaged lists of 200 MB"),
+    neighbour!("lists-kill", LISTS, "neighbour-lists, and a member is killed"),
+    neighbour!("lists-long", LISTS, "neighbour-lists-kill for 10 minutes"),
+    neighbour!("sorts", SORTS, "a quiet client beside 128 loops that sort 50,000 keys"),
+    neighbour!("sorts-kill", SORTS, "neighbour-sorts, and a member is killed"),
+    neighbour!("sorts-long", SORTS, "neighbour-sorts-kill for 10 minutes"),
+    neighbour!("watchers", WATCHERS, "a quiet client beside 20,000 watchers"),
+    neighbour!("watchers-kill", WATCHERS, "neighbour-watchers, and a member is killed"),
+    neighbour!("watchers-long", WATCHERS, "neighbour-watchers-kill for 10 minutes"),
+    neighbour!("leases", LEASES, "a quiet client beside 20,000 leases that expire together"),
+    neighbour!("leases-kill", LEASES, "neighbour-leases, and a member is killed"),
+    neighbour!("leases-long", LEASES, "neighbour-leases-kill for 10 minutes"),
+    neighbour!("quota", QUOTA, "a quiet client beside a writer that fills the quota"),
+    neighbour!("quota-kill", QUOTA, "neighbour-quota, and a member is killed"),
+    neighbour!("quota-long", QUOTA, "neighbour-quota-kill for 10 minutes"),
 ];
 
 fn ack_before_sync(setting: &Setting) -> Plan {

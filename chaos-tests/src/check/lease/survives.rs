@@ -1,10 +1,12 @@
-//! I-41: a lease survives sick members, with its lock, if its client keeps trying to renew it.
+//! I-41: a lease survives sick members and neighbours, with its lock, if its client keeps trying to renew it.
 //!
 //! Unlike I-30, this counts attempts and not acknowledgements. A loss is inconclusive if the client itself paused for more than
 //! half the TTL. It is not checked if another fault overlaps, which may have cut the client off from a cluster that served.
+//! Beside a neighbour it is checked all the same, as long as one of the client's members ran throughout.
 
 use crate::check::evidence::{Evidence, Mark, Op};
 use crate::check::incident::is_overlapped;
+use crate::check::neighbour::is_served;
 use crate::check::verdict::{Findings, Verdict};
 use crate::history::admin::{self, register};
 use crate::history::incident::{KEPT_LEASE, KeptLease};
@@ -18,7 +20,7 @@ pub(crate) fn check(evidence: &Evidence<'_>) -> Verdict {
         let to = fault.healed.map_or(u64::MAX, |healed| healed.at);
         for op in &evidence.registers.ops {
             match admin::written(op.request, &key).map(serde_json::from_str) {
-                Some(Ok(kept)) if !is_overlapped(evidence, fault, op.invoked, to) => {
+                Some(Ok(kept)) if is_served(evidence, fault) || !is_overlapped(evidence, fault, op.invoked, to) => {
                     doubt = doubt.or(check_lease(evidence, op.invoked, &kept, &mut findings).err());
                 }
                 Some(Err(error)) => findings.broken(op.invoked, &[], || format!("malformed kept lease: {error}")),

@@ -19,7 +19,7 @@ const RENEWALS_PER_TTL: u32 = 8;
 /// The traffic's lease ids are lower.
 const LEASES_FROM: u64 = 1 << 48;
 
-pub(super) struct Holder {
+pub(crate) struct Holder {
     session: Session,
     kept: KeptLease,
 }
@@ -62,8 +62,13 @@ async fn acquire(script: &Script<'_>, members: &[usize], ttl: Duration, when: &s
 }
 
 impl Holder {
+    /// Of a lock or an election that the session has won.
+    pub(crate) fn new(session: Session, kept: KeptLease) -> Holder {
+        Holder { session, kept }
+    }
+
     /// Renews until a renewal is answered after `stop`. Then reads the lock's key and revokes the lease.
-    pub(super) async fn hold(self, stop: &CancellationToken) {
+    pub(crate) async fn hold(self, stop: &CancellationToken) {
         let Holder { mut session, kept: KeptLease { lease, ttl_ms, key, .. } } = self;
         let interval = Duration::from_millis(ttl_ms) / RENEWALS_PER_TTL;
         loop {

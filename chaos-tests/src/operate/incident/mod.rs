@@ -33,6 +33,7 @@ use crate::history::incident::{DEADLINE, Deadline, KEYS};
 use crate::history::{Answered, Figures, KeepAlive, Put, Range, Request};
 use crate::model::random::Random;
 use crate::traffic::etcd::{Seat, Session, Stage};
+pub(crate) use holder::Holder;
 use hosts::Hosts;
 
 /// How long an incident waits for the cluster to recover from earlier faults.

@@ -10,7 +10,9 @@ mod kube;
 mod lease;
 mod lock;
 mod lull;
+pub(crate) mod neighbour;
 pub(crate) mod probe;
+pub(crate) mod quiet;
 mod rate;
 mod register;
 mod scope;
@@ -33,6 +35,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use lock::fenced_write;
 pub(crate) use lull::Lull;
+pub use neighbour::Neighbour;
 pub(crate) use rate::Rate;
 pub(crate) use scope::Scope;
 pub(crate) use session::{Seat, Session, Told};
