@@ -21,6 +21,10 @@ const RANGE_PAGES_MAX: i64 = 32;
 /// Beyond so many groups, the smaller half is added up.
 const GROUPS_MAX: usize = 10_000;
 const OTHERS: Bytes = Bytes::from_static(b"(others)");
+/// The name under which the members report requests about leases.
+const LEASES: Bytes = Bytes::from_static(b"(leases)");
+/// What a lease counts against Fairlead's quota. On etcd it takes a little more.
+const LEASE_BYTES: u64 = 64;
 
 /// The keys under one prefix.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -52,11 +56,18 @@ impl Space {
     /// The headings of [`Space::rows`].
     pub const COLUMNS: [&str; 4] = ["Size", "Keys", "Written", "Prefix"];
 
+    /// Adds a group for so many leases, which [`Space::total`] leaves out. Returns their size.
+    pub fn add_leases(&mut self, count: u64) -> u64 {
+        let bytes = count * LEASE_BYTES;
+        self.groups.insert(LEASES, Group { bytes, keys: count, written: None });
+        bytes
+    }
+
     /// Notes what was written under each prefix. That shows a writer whose history is large and whose keys are not.
     pub fn add_written(&mut self, flows: &Flows) {
         let of_keys = |prefix: &Bytes| prefix.is_empty() || prefix.ends_with(b"/");
         for flow in flows.largest(Order::Written).into_iter().filter(|flow| flow.total.writes > 0) {
-            if of_keys(&flow.prefix) {
+            if of_keys(&flow.prefix) || self.groups.contains_key(&flow.prefix) {
                 *self.groups.entry(flow.prefix.clone()).or_default().written.get_or_insert(0) +=
                     flow.total.written_bytes;
             }
@@ -212,6 +223,14 @@ mod tests {
         assert!(counted < 50 * 200_000, "{counted}");
         assert_eq!(scan(&keys, "/r/", 1).0.total.keys, 200_003);
         assert_eq!(scan(&keys, "/r/p", 1).0.rows(), [["21 B", "1", "-", "/r/pods/"]]);
+    }
+
+    #[test]
+    fn leases_are_ranked_among_the_prefixes_by_their_size() {
+        let (mut space, _) = scan(&BTreeSet::from([b"/a/b".to_vec()]), "", 2);
+        assert_eq!(space.add_leases(32), 2_048);
+        assert_eq!(space.rows(), [["2.0 KiB", "32", "-", "(leases)"], ["14 B", "1", "-", "/a/"]]);
+        assert_eq!(space.total.keys, 1);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! `fairlead du`: the size of the live keys under each prefix, on Fairlead or on etcd.
+//! `fairlead du`: the size of the live keys under each prefix, and of the leases, on Fairlead or on etcd.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -45,6 +45,14 @@ async fn measure(args: &Args) -> anyhow::Result<String> {
     if is_whole && let Ok(survey) = survey(&connection).await {
         summary +=
             &format!("With their history since the last compaction, the store uses {}.\n", size_and_quota(&survey));
+        match client.leases().await.map(|all| all.leases.len() as u64) {
+            Ok(0) => {}
+            Ok(count) => {
+                let size = bytes(space.add_leases(count) as f64);
+                summary += &format!("{count} leases take about {size}, which counts against the quota too.\n");
+            }
+            Err(error) => summary += &format!("The leases are not counted: {}\n", error.to_string().escape_debug()),
+        }
         if depth == 2 {
             space.add_written(&gather(&survey, &connection).await.flows);
         }
