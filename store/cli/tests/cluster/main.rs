@@ -12,6 +12,7 @@ mod harness;
 mod metrics;
 mod power;
 mod raft;
+mod rust_client;
 mod smoke;
 mod snapshot;
 mod start;
