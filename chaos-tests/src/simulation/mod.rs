@@ -9,6 +9,8 @@
 //! program give the same history, byte for byte. Does not: simulate RocksDB, HTTP/2, TLS or a slow core.
 
 mod call;
+#[cfg(test)]
+mod election_test;
 mod hosts;
 mod incidents;
 mod machines;
