@@ -8,10 +8,8 @@
 
 use std::time::Duration;
 
-use fairlead_etcd_client::pb::compare::{CompareTarget, TargetUnion};
-use fairlead_etcd_client::pb::request_op::Request;
 use fairlead_etcd_client::pb::response_op::Response;
-use fairlead_etcd_client::{self as etcd, Client, kv, pb};
+use fairlead_etcd_client::{self as etcd, Client, Txn, compare, kv, pb};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -79,18 +77,8 @@ struct Seen {
 impl Seen {
     /// Moves the clock on, if nobody has meanwhile.
     fn claim(self) -> pb::TxnRequest {
-        let compare = pb::Compare {
-            key: KEY.into(),
-            target: CompareTarget::Version as i32,
-            target_union: Some(TargetUnion::Version(self.time)),
-            ..Default::default()
-        };
-        let op = |request| vec![pb::RequestOp { request: Some(request) }];
-        pb::TxnRequest {
-            compare: vec![compare],
-            success: op(Request::RequestPut(kv::put(KEY, self.revision.to_string()))),
-            failure: op(Request::RequestRange(kv::key(KEY))),
-        }
+        let unmoved = Txn::new().when(compare::version(KEY).equals(self.time));
+        unmoved.then(kv::put(KEY, self.revision.to_string())).otherwise(kv::key(KEY)).build()
     }
 
     /// The claim's outcome; returns the revision to compact to, if it was ours.
@@ -115,6 +103,8 @@ impl Seen {
 mod tests {
     use super::*;
     use fairlead_etcd_client::mvccpb;
+    use fairlead_etcd_client::pb::compare::TargetUnion;
+    use fairlead_etcd_client::pb::request_op::Request;
 
     fn won(revision: i64) -> pb::TxnResponse {
         let header = Some(pb::ResponseHeader { revision, ..Default::default() });

@@ -19,10 +19,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use fairlead_etcd_client::mvccpb::event::EventType;
-use fairlead_etcd_client::pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use fairlead_etcd_client::pb::request_op::Request;
 use fairlead_etcd_client::pb::response_op::Response;
-use fairlead_etcd_client::{self as etcd, Client, mvccpb, pb};
+use fairlead_etcd_client::{self as etcd, Client, Txn, compare, mvccpb, pb, reports_progress_in_order};
 use fairlead_stall::Stall;
 use fairlead_sync::Mutex;
 use tokio::time::Instant;
@@ -135,23 +134,12 @@ impl Etcd {
     ) -> Result<Option<Swapped<Record>>, Error> {
         let write = self.write(key, write).await?;
         let all = || std::iter::once((key, expected)).chain(others.iter().map(|it| (&it.key, Some(it.revision))));
-        let compare = |(key, revision): (&Key, Option<Revision>)| pb::Compare {
-            key: key.as_str().to_owned().into(),
-            result: CompareResult::Equal as i32,
-            target: CompareTarget::Mod as i32,
-            target_union: Some(TargetUnion::ModRevision(revision.map_or(0, Revision::to_wire))),
-            ..Default::default()
+        let unchanged = |(key, revision): (&Key, Option<Revision>)| {
+            compare::mod_revision(key.as_str().to_owned()).equals(revision.map_or(0, Revision::to_wire))
         };
-        let op = |request| pb::RequestOp { request: Some(request) };
-        let read = |(key, _): (&Key, Option<Revision>)| {
-            op(Request::RequestRange(pb::RangeRequest { key: key.as_str().to_owned().into(), ..Default::default() }))
-        };
+        let read = |(key, _): (&Key, Option<Revision>)| etcd::kv::key(key.as_str().to_owned());
         let is_put = matches!(write, Request::RequestPut(_));
-        let txn = pb::TxnRequest {
-            compare: all().map(compare).collect(),
-            success: vec![op(write)],
-            failure: all().map(read).collect(),
-        };
+        let txn = Txn::new().when_all(all().map(unchanged)).then(write).otherwise_all(all().map(read)).build();
         let sent = self.timeline.sent();
         let response = self.client.txn(txn).await.map_err(|error| {
             if error.message() == LEASE_NOT_FOUND {
@@ -316,8 +304,7 @@ async fn latest(client: &Client, timeline: &Timeline, keys: Vec<Bytes>) -> Resul
     let found = match keys.as_slice() {
         [one] => client.range(range(one)).await.map(|found| (found.header, vec![found.kvs])),
         many => {
-            let ops = many.iter().map(|key| pb::RequestOp { request: Some(Request::RequestRange(range(key))) });
-            let txn = pb::TxnRequest { success: ops.collect(), ..Default::default() };
+            let txn = Txn::new().then_all(many.iter().map(range)).build();
             client.txn(txn).await.map(|found| {
                 let kvs = found.responses.into_iter().map(|each| match each.response {
                     Some(Response::ResponseRange(range)) => range.kvs,
@@ -332,17 +319,6 @@ async fn latest(client: &Client, timeline: &Timeline, keys: Vec<Bytes>) -> Resul
     let revision = header_revision(header);
     let changed = |kvs: Vec<mvccpb::KeyValue>| kvs.first().map(|kv| Revision::from_wire(kv.mod_revision));
     Ok(found.into_iter().map(|kvs| Latest { changed: changed(kvs), revision }).collect())
-}
-
-/// Below these, etcd may report progress ahead of events (etcd issues 15220, 17507).
-fn reports_progress_in_order(version: &str) -> bool {
-    let mut numbers = version.split(['.', '-', '+']).map(|part| part.parse::<u32>().unwrap_or_default());
-    let mut number = || numbers.next().unwrap_or_default();
-    match (number(), number(), number()) {
-        (3, 4, patch) => patch >= 31,
-        (3, 5, patch) => patch >= 13,
-        version => version >= (3, 6, 0),
-    }
 }
 
 fn change(event: mvccpb::Event) -> Result<RawChange, Error> {
@@ -393,24 +369,6 @@ fn write_error(error: etcd::Error) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn progress_is_trusted_from_the_releases_on_that_have_it_in_order() {
-        for (version, trusted) in [
-            ("3.4.23", false),
-            ("3.4.31", true),
-            ("3.5.0", false),
-            ("3.5.12", false),
-            ("3.5.13", true),
-            ("3.6.0-rc.1", true),
-            ("3.7.1", true),
-            ("4.0.0", true),
-            ("3.3.27", false),
-            ("", false),
-        ] {
-            assert_eq!(reports_progress_in_order(version), trusted, "{version}");
-        }
-    }
 
     #[test]
     fn a_change_tells_creation_from_update_and_deletion() {

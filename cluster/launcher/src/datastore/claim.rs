@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use fairlead_errors::chain;
-use fairlead_etcd_client::pb::compare::{CompareTarget, TargetUnion};
-use fairlead_etcd_client::pb::request_op::Request;
-use fairlead_etcd_client::{self as etcd, Client, kv, pb};
+use fairlead_etcd_client::{self as etcd, Client, Txn, compare, kv, pb};
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 
@@ -29,15 +27,8 @@ pub(super) enum Content {
 }
 
 /// A transaction that runs only if `key` was last modified at `revision`, which is 0 for an absent key.
-pub(crate) fn if_unchanged(key: &str, revision: i64, requests: Vec<Request>) -> pb::TxnRequest {
-    let compare = pb::Compare {
-        key: key.to_owned().into(),
-        target: CompareTarget::Mod as i32,
-        target_union: Some(TargetUnion::ModRevision(revision)),
-        ..Default::default()
-    };
-    let success = requests.into_iter().map(|request| pb::RequestOp { request: Some(request) }).collect();
-    pb::TxnRequest { compare: vec![compare], success, failure: Vec::new() }
+pub(crate) fn if_unchanged(key: &str, revision: i64) -> Txn {
+    Txn::new().when(compare::mod_revision(key.to_owned()).equals(revision))
 }
 
 /// The store's own cluster ID, and its content.
@@ -117,7 +108,7 @@ impl Datastore {
     /// Writes `claim` and `entries` if the store is empty, and returns what it then holds.
     pub(super) async fn claim(&self, claim: &str, entries: &[pb::PutRequest], limit: Duration) -> Result<Content> {
         let puts = [kv::put(CLAIM, claim.to_owned())].into_iter().chain(entries.iter().cloned());
-        let request = if_unchanged(CLAIM, 0, puts.map(Request::RequestPut).collect());
+        let request = if_unchanged(CLAIM, 0).then_all(puts).build();
         retry("the store", limit, async || match self.inspect(limit).await? {
             Content::Empty => {
                 self.check_writable().await?;
@@ -131,8 +122,8 @@ impl Datastore {
 
     /// Changes nothing: the store checks the permissions of both branches, also of one that is never taken.
     pub(super) async fn check_writable(&self) -> Result<()> {
-        let puts = [OBJECTS, CLAIM].map(|key| Request::RequestPut(kv::put(key, "")));
-        let never = if_unchanged(CLAIM, -1, puts.into());
+        let puts = [OBJECTS, CLAIM].map(|key| kv::put(key, ""));
+        let never = if_unchanged(CLAIM, -1).then_all(puts).build();
         self.connect()?.txn(never).await.map(drop).map_err(|error| self.explain(&error))
     }
 

@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 
-use fairlead_etcd_client::pb::request_op::Request;
 use fairlead_etcd_client::{Client, kv, mvccpb};
 use serde::{Deserialize, Serialize};
 
@@ -82,7 +81,7 @@ pub(super) async fn ensure(client: &Client, name: &str, own: Registration) -> Re
         ));
     }
     let put = kv::put(key.clone(), serde_json::to_vec(&own).during("encode this server's registration")?);
-    let request = if_unchanged(&key, entry.map_or(0, |entry| entry.mod_revision), vec![Request::RequestPut(put)]);
+    let request = if_unchanged(&key, entry.map_or(0, |entry| entry.mod_revision)).then(put).build();
     commit(client, request).await
 }
 
@@ -91,8 +90,7 @@ pub(crate) async fn remove(client: &Client, name: &str) -> Result<()> {
     let key = format!("{NAMES}{name}");
     let Some(entry) = get(client, key.clone()).await? else { return Ok(()) };
     let mark = kv::put(format!("{REMOVED}{:x}", decode(&entry)?.id), name.to_owned());
-    let requests = vec![Request::RequestDeleteRange(kv::delete(key.clone())), Request::RequestPut(mark)];
-    commit(client, if_unchanged(&key, entry.mod_revision, requests)).await
+    commit(client, if_unchanged(&key, entry.mod_revision).then(kv::delete(key)).then(mark).build()).await
 }
 
 async fn commit(client: &Client, request: fairlead_etcd_client::pb::TxnRequest) -> Result<()> {

@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 
-use fairlead_etcd_client::pb::request_op::Request;
 use fairlead_etcd_client::{Client, kv, mvccpb, pb};
 use serde::{Deserialize, Serialize};
 
@@ -244,7 +243,7 @@ impl Record {
 
     async fn put_unless_changed(&self, puts: Vec<pb::PutRequest>) -> Result<()> {
         let revision = self.entry(KEYS).map_or(0, |entry| entry.mod_revision);
-        let request = if_unchanged(KEYS, revision, puts.into_iter().map(Request::RequestPut).collect());
+        let request = if_unchanged(KEYS, revision).then_all(puts).build();
         match self.client.txn(request).await.during("write the state of the keys to the store")?.succeeded {
             true => Ok(()),
             false => Err(Error::transient("another rotation has just changed the keys")),

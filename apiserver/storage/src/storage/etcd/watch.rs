@@ -12,12 +12,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use fairlead_etcd_client::mvccpb::event::EventType;
-use fairlead_etcd_client::{self as etcd, Client, WatchOptions, kv, mvccpb, pb};
+use fairlead_etcd_client::{self as etcd, Client, WatchOptions, kv, mvccpb, pb, reports_progress_in_order};
 use fairlead_stall::Stall;
 use futures::future::{BoxFuture, OptionFuture};
 
 use super::timeline::{Timeline, Witness};
-use super::{COMPACTED, change, header_revision, read_error, reports_progress_in_order};
+use super::{COMPACTED, change, header_revision, read_error};
 use crate::storage::backend::{BackendWatch, StreamState, Update};
 use crate::storage::restore::{Restore, Restores};
 use crate::storage::{Error, Revision, Scope};

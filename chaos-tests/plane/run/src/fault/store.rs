@@ -7,9 +7,7 @@ use std::time::Duration;
 use fairlead_chaos_tests::cluster::proxy::{LinkState, Links};
 use fairlead_chaos_tests::fault::Spec;
 use fairlead_chaos_tests::nemesis::{Planned, Role};
-use fairlead_etcd_client::pb::compare::{CompareTarget, TargetUnion};
-use fairlead_etcd_client::pb::request_op::Request;
-use fairlead_etcd_client::{kv, pb};
+use fairlead_etcd_client::{Txn, compare, kv};
 use fairlead_plane_history::{Facts, Object};
 use futures::future::join;
 use tokio::time::{Instant, sleep};
@@ -125,14 +123,8 @@ async fn flip(cluster: &Cluster, pod: &Object) -> Result<bool, Error> {
     for (at, _) in stored.value.windows(owner.uid.len()).enumerate().filter(|(_, it)| *it == owner.uid.as_bytes()) {
         value[at] = if value[at] == b'0' { b'1' } else { b'0' };
     }
-    let unchanged = pb::Compare {
-        key: key.clone().into(),
-        target: CompareTarget::Mod.into(),
-        target_union: Some(TargetUnion::ModRevision(pod.rv.cast_signed())),
-        ..pb::Compare::default()
-    };
-    let put = pb::RequestOp { request: Some(Request::RequestPut(kv::put(key, value))) };
-    let txn = pb::TxnRequest { compare: vec![unchanged], success: vec![put], failure: Vec::new() };
+    let unchanged = compare::mod_revision(key.clone()).equals(pod.rv.cast_signed());
+    let txn = Txn::new().when(unchanged).then(kv::put(key, value)).build();
     Ok(client.txn(txn).await.during("write a pod")?.succeeded)
 }
 

@@ -11,9 +11,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
 use fairlead_etcd_client::mvccpb::KeyValue;
-use fairlead_etcd_client::pb::compare::{CompareTarget, TargetUnion};
-use fairlead_etcd_client::pb::request_op::Request;
-use fairlead_etcd_client::{Client, Error, kv, pb};
+use fairlead_etcd_client::{Client, Error, Txn, compare, kv, pb};
 use fairlead_store::archive::Keys;
 use futures::future::join_all;
 
@@ -136,13 +134,6 @@ async fn put_back(client: &Client, old: &KeyValue, flags: &Undelete) -> Result<O
 
 /// A `mod_revision` of 0 requires that the key is absent.
 fn put_if_unchanged(old: &KeyValue, mod_revision: i64) -> pb::TxnRequest {
-    let compare = pb::Compare {
-        key: old.key.clone(),
-        target: CompareTarget::Mod as i32,
-        target_union: Some(TargetUnion::ModRevision(mod_revision)),
-        ..Default::default()
-    };
     let put = pb::PutRequest { lease: old.lease, ..kv::put(old.key.clone(), old.value.clone()) };
-    let success = vec![pb::RequestOp { request: Some(Request::RequestPut(put)) }];
-    pb::TxnRequest { compare: vec![compare], success, failure: Vec::new() }
+    Txn::new().when(compare::mod_revision(old.key.clone()).equals(mod_revision)).then(put).build()
 }
