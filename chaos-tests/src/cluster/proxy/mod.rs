@@ -14,14 +14,17 @@
 //! the connections that were there to silence, and passes new ones.
 //! Does not: lose, reorder or change bytes of a live TCP connection (TCP would not either).
 
+mod client;
 mod links;
 mod listener;
 mod owner;
 mod pump;
 mod valve;
 
+pub use client::ClientProxies;
 pub use links::{Counts, Delays, LinkState, Links, OUTSIDE};
 pub(crate) use listener::Backend;
 pub use listener::Proxy;
 pub use owner::Roster;
-pub(crate) use valve::{Flow, Valve};
+pub use valve::Flow;
+pub(crate) use valve::Valve;

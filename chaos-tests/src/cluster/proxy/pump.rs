@@ -87,6 +87,7 @@ async fn read(
         if length == 0 {
             return Ok(());
         }
+        link.valve.inspect(&buffer[..length]);
         let now = Instant::now();
         let due = match state {
             LinkState::Delay(delay) => now + delay,
@@ -161,5 +162,8 @@ async fn write(
 /// Returns once the link is reset.
 async fn reset(link: &mut Tap) -> Ended {
     // An error means that the cluster is gone, and its links with it.
-    link.state.wait_for(|state| *state == LinkState::Reset).await.map_or(Ended::Reset, |_| Ended::Reset)
+    if link.state.wait_for(|state| *state == LinkState::Reset).await.is_ok() {
+        link.meter.reset();
+    }
+    Ended::Reset
 }

@@ -5,12 +5,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 
 use tokio::sync::watch;
 
 /// Which way the bytes of a connection flow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Flow {
+pub enum Flow {
     /// From the member that dialled.
     Requests,
     /// Back to the member that dialled.
@@ -25,6 +26,16 @@ struct Position {
     releases: [u64; 2],
 }
 
+/// Closes a valve when certain bytes are read.
+#[derive(Debug)]
+pub(super) struct Trigger {
+    /// Any of these, within one chunk. None is empty.
+    pub(super) markers: Vec<Vec<u8>>,
+    pub(super) valve: Weak<Valve>,
+    pub(super) flow: Flow,
+    pub(super) fault: u64,
+}
+
 /// The valve of one directed link; open unless a fault closes it.
 #[derive(Debug, Default)]
 pub(crate) struct Valve {
@@ -33,6 +44,7 @@ pub(crate) struct Valve {
     waiting: [AtomicU64; 2],
     /// Chunks that had to wait so far, by [`Flow`].
     held: [AtomicU64; 2],
+    trigger: Mutex<Option<Trigger>>,
 }
 
 /// Counts a connection as waiting until it is dropped.
@@ -54,6 +66,22 @@ impl Valve {
     /// Closes the valve for one flow; the other passes.
     pub(crate) fn close_flow(&self, fault: u64, flow: Flow) {
         self.position.send_if_modified(|position| position.closed_by[flow as usize].insert(fault));
+    }
+
+    /// The trigger that looks at this link's chunks.
+    pub(super) fn trigger(&self) -> MutexGuard<'_, Option<Trigger>> {
+        self.trigger.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Fires the trigger, if the chunk has one of its markers. Called when a chunk is read, so before any delay.
+    pub(super) fn inspect(&self, chunk: &[u8]) {
+        let has = |marker: &Vec<u8>| chunk.windows(marker.len()).any(|window| window == marker);
+        let mut armed = self.trigger();
+        if let Some(trigger) = armed.take_if(|trigger| trigger.markers.iter().any(has))
+            && let Some(valve) = trigger.valve.upgrade()
+        {
+            valve.close_flow(trigger.fault, trigger.flow);
+        }
     }
 
     /// How many chunks had to wait so far.

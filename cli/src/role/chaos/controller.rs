@@ -11,7 +11,7 @@ use fairlead_plane_subject::{
 };
 use fairlead_store::base::shell::quoted;
 use fairlead_store_cli::chaos::play::{Places, until_interrupted};
-use fairlead_store_cli::chaos::{INCONCLUSIVE, INTERRUPTED, PRECONDITION, USAGE, Usage, VIOLATED};
+use fairlead_store_cli::chaos::{INCONCLUSIVE, INTERRUPTED, PRECONDITION, USAGE, Usage, VIOLATED, subject};
 
 /// The scenario name that selects this command.
 pub(super) const NAME: &str = "controller";
@@ -21,37 +21,43 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(15);
 #[group(id = "controller-options")]
 #[command(next_help_heading = "Options of `run controller`")]
 pub(super) struct Args {
-    /// Shell command that runs the controller under test; it gets a kubeconfig in $KUBECONFIG, and free ports in
-    /// $CHAOS_PORT, $CHAOS_METRICS_PORT and $CHAOS_WEBHOOK_PORT. With --builtin, a program that takes
-    /// kube-controller-manager's flags [default: fairlead controllers]
-    #[arg(long, value_name = "COMMAND")]
-    subject: Option<String>,
     /// YAML file with the steps to apply to the cluster
     #[arg(long, value_name = "FILE", conflicts_with = "builtin")]
     workload: Option<PathBuf>,
     /// Test a built-in controller with its built-in workload
     #[arg(long, value_name = "CONTROLLER", value_parser = PossibleValuesParser::new(BUILTINS.map(|builtin| builtin.name)))]
     builtin: Option<String>,
-    /// Try only these perturbations: full names, or prefixes such as `stale` and `crash:2`
-    #[arg(long, value_name = "PERTURBATION", value_delimiter = ',')]
-    only: Vec<String>,
-    /// Print the perturbations after the fault-free runs, without trying them
-    #[arg(long)]
-    list: bool,
-    /// Stop after the first perturbation that fails
-    #[arg(long)]
-    fail_fast: bool,
-    /// Number of clusters that run at a time, each with its own process of the subject [default: 1]
-    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..=32))]
-    jobs: Option<u8>,
+}
+
+/// Adds to the help of the flags that `run controller` shares with `run program`.
+pub(super) fn with_shared_help(arg: clap::Arg) -> clap::Arg {
+    let help = match arg.get_id().as_str() {
+        "subject" => {
+            "Shell command that runs the subject. A controller gets a kubeconfig in $KUBECONFIG, and free ports in $CHAOS_PORT, \
+             $CHAOS_METRICS_PORT and $CHAOS_WEBHOOK_PORT; with --builtin, it is a program that takes kube-controller-manager's \
+             flags [default: fairlead controllers]. A replica of a program gets the store's URLs in $CHAOS_ENDPOINTS, a key \
+             prefix in $CHAOS_PREFIX, and a file for its report lines in $CHAOS_REPORT; see docs/chaos/testing-a-program.md"
+        }
+        "only" => {
+            "Inject only these faults. For a controller, perturbations or prefixes of them, such as `stale` and `crash:2`"
+        }
+        "list" => "Print the faults, or a controller's perturbations after its fault-free runs, without trying them",
+        "fail_fast" => "Stop after the first run that fails",
+        "jobs" => {
+            "Number of runs at a time, each with its own cluster and subject [default: 1 for a controller; for a program, one \
+             for each core, at most 7]"
+        }
+        _ => return arg,
+    };
+    arg.help(help).help_heading("Options of `run controller` and `run program`")
 }
 
 impl Args {
     /// The command line that repeats this one for a single perturbation, up to that perturbation's name.
-    fn replay(&self, target: Option<&str>) -> String {
+    fn replay(&self, subject: Option<&str>, target: Option<&str>) -> String {
         let workload = self.workload.as_deref().map(Path::to_string_lossy);
         let flags = [
-            ("subject", self.subject.as_deref()),
+            ("subject", subject),
             ("workload", workload.as_deref()),
             ("builtin", self.builtin.as_deref()),
             ("target", target),
@@ -63,9 +69,9 @@ impl Args {
 }
 
 /// Tests the subject; returns the exit status.
-pub(super) fn run(args: &Args, target: Option<&str>, places: &Places) -> anyhow::Result<u8> {
+pub(super) fn run(args: &Args, shared: &subject::Args, target: Option<&str>, places: &Places) -> anyhow::Result<u8> {
     let builtin = BUILTINS.iter().find(|builtin| args.builtin.as_deref() == Some(builtin.name));
-    let (command, workload) = match (builtin, &args.subject, &args.workload) {
+    let (command, workload) = match (builtin, &shared.subject, &args.workload) {
         (Some(builtin), Some(manager), _) => (builtin.command(manager), builtin.workload()),
         (Some(builtin), None, _) => {
             let binary = std::env::current_exe().context("find the fairlead binary")?;
@@ -81,9 +87,9 @@ pub(super) fn run(args: &Args, target: Option<&str>, places: &Places) -> anyhow:
             target: Target::find(target.unwrap_or("fairlead"), &places.cache)?,
             out: places.out.join(builtin.map_or_else(|| NAME.to_owned(), |builtin| format!("{NAME}-{}", builtin.name))),
             ledgers: places.ledgers(),
-            jobs: args.jobs.unwrap_or(1).into(),
+            jobs: shared.jobs.unwrap_or(1).into(),
         };
-        test(args, settings, &args.replay(target)).await
+        test(shared, settings, &args.replay(shared.subject.as_deref(), target)).await
     };
     Ok(until_interrupted(work)?.unwrap_or(Ok(INTERRUPTED)).unwrap_or_else(|error| {
         eprintln!("fairlead chaos: {error}");
@@ -102,7 +108,7 @@ fn rounded(duration: Duration) -> String {
     }
 }
 
-async fn test(args: &Args, settings: Settings, replay: &str) -> Result<u8, Error> {
+async fn test(args: &subject::Args, settings: Settings, replay: &str) -> Result<u8, Error> {
     eprintln!("running the workload twice without faults");
     let (start, out) = (Instant::now(), settings.out.clone());
     let session = Session::learn(settings).await?;
@@ -158,8 +164,8 @@ mod tests {
 
     #[test]
     fn the_replay_command_quotes_the_subject() {
-        let args = Args { subject: Some("op --name='a b'".into()), workload: Some("w.yaml".into()), ..Args::default() };
+        let args = Args { workload: Some("w.yaml".into()), ..Args::default() };
         let expected = r"fairlead chaos run controller --subject 'op --name='\''a b'\''' --workload w.yaml --only";
-        assert_eq!(args.replay(None), expected);
+        assert_eq!(args.replay(Some("op --name='a b'"), None), expected);
     }
 }

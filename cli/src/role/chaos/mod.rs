@@ -27,7 +27,7 @@ pub(crate) struct Chaos {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Run scenarios or a profile against a target, or check your own store (--endpoints) or cluster (--kubeconfig); each run writes a history and a report.
+    /// Run scenarios or a profile against a target, or check your own store (--endpoints), cluster (--kubeconfig), operator or program; each run writes a report.
     #[command(after_help = STATUSES)]
     Run(Box<run::Args>),
     /// Raise a delay step by step, and report the first level at which each harm appears, for several targets.
@@ -48,6 +48,8 @@ enum Command {
     List(store::list::Args),
     /// Check which faults this machine supports; with --undo, clean up after killed runs.
     Doctor(store::doctor::Args),
+    #[command(hide = true)]
+    KeepReplica(store::subject::KeepArgs),
 }
 
 /// Runs the role.
@@ -63,6 +65,7 @@ pub(crate) fn run(chaos: &Chaos) -> ExitCode {
         Command::Planted(args) => planted::run(args),
         Command::List(args) => list::run(args),
         Command::Doctor(args) => store::doctor::run(args),
+        Command::KeepReplica(args) => store::subject::keep(args),
     };
     ExitCode::from(done.unwrap_or_else(|error| failed(&error)))
 }

@@ -34,12 +34,17 @@ pub(super) struct Args {
     /// The run's keys start with this and a random ID; only those are read and removed [default: /fairlead-chaos/]
     #[arg(long, value_name = "KEY")]
     pub(super) prefix: Option<String>,
-    /// How long all endpoints may take to serve again, after each fault and at the end [default: 60s]
+    /// How long all endpoints may take to serve again, after each fault and at the end [default: 60s]. For `run program`,
+    /// how long the replicas may be idle beyond their TTL [default: 30s]
     #[arg(long, value_name = "TIME", value_parser = time)]
-    recovery_timeout: Option<Duration>,
+    pub(super) recovery_timeout: Option<Duration>,
 }
 
 impl Args {
+    pub(super) fn has_load(&self) -> bool {
+        self.faults.is_some() || self.rate.is_some()
+    }
+
     pub(super) fn schedule(&self, default_rate: u32, out: &Path) -> anyhow::Result<Schedule> {
         let mut schedule = Schedule::new(self.rate.unwrap_or(default_rate), out.to_owned());
         if let Some(path) = &self.faults {

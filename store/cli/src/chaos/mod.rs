@@ -15,6 +15,7 @@ pub mod report;
 pub mod run;
 pub mod say;
 pub mod scenarios;
+pub mod subject;
 pub mod sweep;
 
 use std::path::{Path, PathBuf};
@@ -58,7 +59,7 @@ pub(crate) struct Chaos {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Run scenarios or a profile against a target, or check your own store (--endpoints); each run writes a history and a report.
+    /// Run scenarios or a profile against a target, or check your own store (--endpoints) or program; each run writes a report.
     #[command(after_help = STATUSES)]
     Run(Box<run::Args>),
     /// Raise a delay step by step, and report the first level at which each harm appears, for several targets.
@@ -76,6 +77,8 @@ enum Command {
     List(list::Args),
     /// Check which faults this machine supports; with --undo, clean up after killed runs.
     Doctor(doctor::Args),
+    #[command(hide = true)]
+    KeepReplica(subject::KeepArgs),
 }
 
 /// Runs the role.
@@ -90,6 +93,7 @@ pub(crate) fn run(chaos: &Chaos) -> ExitCode {
         Command::Minimize(args) => minimize::run(args),
         Command::List(args) => list::run(args),
         Command::Doctor(args) => doctor::run(args),
+        Command::KeepReplica(args) => subject::keep(args),
     };
     ExitCode::from(done.unwrap_or_else(|error| failed(&error)))
 }

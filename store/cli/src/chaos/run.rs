@@ -16,7 +16,7 @@ use fairlead_chaos_tests::run::{self, Ran, soak};
 use super::play::{Places, play, until_interrupted};
 use super::report::{rows, write_index};
 use super::scenarios::{self, Runner, plan};
-use super::{INTERRUPTED, Usage, endpoints, external, failed, reject_plane_history, say, status, time, worse};
+use super::{INTERRUPTED, Usage, endpoints, external, failed, reject_plane_history, say, status, subject, time, worse};
 use crate::access::AccessFlags;
 
 /// What a soak runs again and again.
@@ -29,7 +29,7 @@ const ENDPOINTS_RATE: u32 = 200;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Scenarios and profiles: see `chaos list`; `soak` with --for.
+    /// Scenarios and profiles: see `chaos list`; `soak` with --for; `program` with --subject.
     #[arg(required_unless_present_any = ["etcdctl", "external-options", "length"], value_name = "SCENARIO|PROFILE")]
     #[arg(conflicts_with_all = ["etcdctl", "prefix"])]
     pub names: Vec<String>,
@@ -57,9 +57,11 @@ pub struct Args {
     #[arg(long, value_name = "DIR")]
     pub keep: Option<PathBuf>,
     #[command(flatten)]
-    external: external::Args,
+    pub(super) external: external::Args,
     #[command(flatten)]
     access: AccessFlags,
+    #[command(flatten)]
+    pub subject: subject::Args,
 }
 
 #[derive(Debug, clap::Args)]
@@ -114,6 +116,13 @@ fn usage(error: anyhow::Error) -> Usage {
 }
 
 pub fn run(args: &Args) -> anyhow::Result<u8> {
+    if args.names == [subject::NAME] {
+        return subject::run(args);
+    }
+    if args.subject != subject::Args::default() {
+        let flags = "--subject, --only, --list, --fail-fast, --jobs, --replicas and --no-report";
+        return Err(Usage(format!("{flags} are for `run {}`", subject::NAME)).into());
+    }
     if args.is_external() {
         return external(args);
     }
