@@ -166,6 +166,11 @@ def plane_history():
             yield header + b"".join(sorted({*starts, *records[first : first + 80]}, key=lambda line: json.loads(line)["at"]))
 
 
+def chaos_report():
+    yield f"act /chaos/election 17\r\n\ncache 42 {'aF' * 32}\nact"
+    yield "act " + "a" * 1018 + " 1\n"
+
+
 def chaos_workload():
     subject = Path("chaos-tests/plane/subject")
     yield from (path.read_text() for path in sorted(subject.glob("workloads/*.yaml")))

@@ -1,5 +1,6 @@
 //! `etcd chaos` as a command: its exit statuses and what it says. The runs themselves are in `cluster/smoke.rs`.
 
+mod program;
 mod sweep;
 
 use std::fs;
