@@ -96,8 +96,8 @@ pub(crate) fn shown(key: &[u8]) -> String {
 /// The names of the elections that a key can belong to: the key itself, and each part of it up to a slash.
 pub(crate) fn elections_of(key: &[u8]) -> impl Iterator<Item = &[u8]> {
     (1..=key.len())
-        .filter(|end| key[end - 1] == b'/' || key.get(*end).is_none_or(|next| *next == b'/'))
-        .map(|end| &key[..end])
+        .filter(move |end| key[end - 1] == b'/' || key.get(*end).is_none_or(|next| *next == b'/'))
+        .map(move |end| &key[..end])
 }
 
 #[derive(Clone, Debug)]

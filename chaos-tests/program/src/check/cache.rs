@@ -9,13 +9,16 @@ use sha2::{Digest as _, Sha256};
 use super::{Rule, Violation};
 use crate::history::{Cache, Change, DATA, History, caches, changes, shown};
 
-/// The search for an explanation is cubic in the number of changes since the last correct line.
-const SEARCHED_CHANGES_MAX: usize = 96;
+/// The search for an explanation takes the square of this: the changes since the last correct line.
+const SEARCHED_CHANGES_MAX: usize = 400;
+/// A gap is looked for only if it begins this soon after the last correct line.
+const CHANGES_BEFORE_GAP_MAX: usize = 8;
 const NAMED_CHANGES_MAX: usize = 3;
 
 const KEPT: &str =
     "After a new list, the cache keeps the keys that the list lacks. Replace the cache, or delete those keys.";
 const GAP: &str = "A watch began at \"now\". Begin it at the revision of the list, or of the last event, plus one.";
+const KEPT_OR_GAP: &str = "A new list did not remove the key, or a watch began at \"now\" and missed only this change.";
 const LABEL: &str = "The keys and the revision are not read together, or the revision is a watch response's header, which \
     can be ahead of its events. Use the revision of the list, and then that of each event.";
 const PARTIAL: &str = "The cache is used between two events of one revision. Apply a whole watch response first.";
@@ -82,7 +85,8 @@ impl<'h> Truth<'h> {
                     it.put.is_none() && kept.contains_key(&it.key[..]) && !truth.contains_key(&it.key[..])
                 };
                 let deletions: Vec<&Change> = window.iter().copied().filter(is_kept).collect();
-                return Some((format!("It has the puts up to then, but lacks {}.", named(&deletions)), KEPT));
+                let cause = if deletions.len() == 1 { KEPT_OR_GAP } else { KEPT };
+                return Some((format!("It has the puts up to then, but lacks {}.", named(&deletions)), cause));
             }
         }
         if let Some(count) = self.digests.iter().rposition(|digest| digest == cache.digest) {
@@ -95,8 +99,8 @@ impl<'h> Truth<'h> {
                 None => ("It is empty.".to_owned(), LABEL),
             });
         }
-        for length in 1..window.len() {
-            for first in 0..window.len() - length {
+        for first in 0..window.len().min(CHANGES_BEFORE_GAP_MAX) {
+            for length in 1..window.len() - first {
                 if is_it(&applied(applied(base.clone(), &window[..first]), &window[first + length..])) {
                     return Some((
                         format!("It has later changes, but lacks {}.", named(&window[first..first + length])),

@@ -13,7 +13,7 @@ const SUBJECTS: &str = "../../chaos-tests/program/subjects";
 const MISTAKES: [(&str, &str, &str); 4] = [
     ("unfenced-write", "pause-leader", "A deposed leader wrote"),
     ("unchecked-campaign", "pause-waiters", "it was never elected"),
-    ("watch-from-now", "compact", "A watch began at \"now\""),
+    ("watch-from-now", "compact", "watch began at \"now\""),
     ("relist-keeps-deleted", "compact", "the cache keeps the keys that the list lacks"),
 ];
 /// Writes through `$endpoints`, and reports nothing.
