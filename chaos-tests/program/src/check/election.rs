@@ -10,8 +10,8 @@ use crate::history::{Act, Change, Record, acts, changes, elections_of, shown};
 
 const UNFENCED: &str = "The write does not depend on the election key. Put it into a Txn that compares that key's create \
     revision with the token. A check before the write is not enough.";
-const UNCHECKED: &str = "The campaign ended when the older keys were gone, and the replica did not read its own key again. \
-    Campaign of etcd's Go client does not. Check that the key still exists before the first act.";
+const UNCHECKED: &str = "The campaign ended when the older keys were gone, although the replica's own key had expired. \
+    Campaign of etcd's Go client does that. Check that the key still exists before the first act.";
 const NO_KEY: &str = "The line's NAME or TOKEN is wrong. Election keys are NAME itself or begin with NAME/, and the token is the \
     create revision of the replica's key.";
 const SHARED: &str = "A replica took another one's key for its own, or reports the leader's token in place of its own.";

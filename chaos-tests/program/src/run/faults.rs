@@ -218,8 +218,8 @@ impl Run<'_> {
         self.note(format!("{} is paused, and its last request is held back", victim.name));
         self.await_expiry(victim).await?;
         self.require_successor(victim, &format!("{} was paused", victim.name)).await?;
-        self.replicas[victim.index].proxies.heal();
         self.note(format!("the held request of {} is delivered", victim.name));
+        self.replicas[victim.index].proxies.heal();
         self.linger(MOMENT / 2).await?;
         self.note(format!("{} resumes", victim.name));
         Ok(())
@@ -243,8 +243,8 @@ impl Run<'_> {
         self.replicas[leader.index].kill();
         self.note(format!("{} is killed", leader.name));
         self.await_expiry(leader).await?;
-        waiters.iter().for_each(|index| self.replicas[*index].signal(Signal::CONT));
         self.note("the paused replicas resume".to_owned());
+        waiters.iter().for_each(|index| self.replicas[*index].signal(Signal::CONT));
         self.require_successor(leader, &format!("{} was killed and the other replicas resumed", leader.name)).await
     }
 

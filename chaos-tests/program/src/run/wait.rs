@@ -102,8 +102,9 @@ impl Run<'_> {
         Ok(matches!(self.watch(idle, idle * SLOWDOWN_MAX, &is_done).await?, Waited::Done))
     }
 
+    /// Lets the program run. No verdict depends on how long.
     pub(super) async fn linger(&mut self, idle: Duration) -> Result<(), Error> {
-        self.allow(idle, |_| false).await.map(drop)
+        self.watch(idle, idle * 2, &|_| false).await.map(drop)
     }
 
     /// Waits until the history has every line and change up to now. Returns the store's revision.
