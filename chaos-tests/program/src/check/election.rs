@@ -14,7 +14,8 @@ const UNCHECKED: &str = "The campaign ended when the older keys were gone, altho
     Campaign of etcd's Go client does that. Check that the key still exists before the first act.";
 const NO_KEY: &str = "The line's NAME or TOKEN is wrong. Election keys are NAME itself or begin with NAME/, and the token is the \
     create revision of the replica's key.";
-const SHARED: &str = "A replica took another one's key for its own, or reports the leader's token in place of its own.";
+const SHARED: &str =
+    "A replica overwrote the leader's key with a put that has no condition, or reports a token that is not its own.";
 
 /// The writes whose value begins with a token, which is the create revision of a leased key or has been reported.
 pub(super) fn token_writes(records: &[Record]) -> Vec<(Duration, &Change, i64)> {

@@ -55,14 +55,20 @@ pub(super) fn timeline(records: &[Record], violations: &[Violation]) -> Vec<Entr
                 (Lane::Replica, format!("{process} has a cache, at revision {revision}"))
             }
             Event::Change(change) => {
+                let lease = change.put.as_ref().map(|put| put.lease);
                 let what = if change.is_candidacy() {
-                    leased.insert(&change.key, change.revision);
+                    leased.insert(&change.key, (change.revision, lease));
                     "is created with a lease".to_owned()
+                } else if let Some((token, own)) = leased.get_mut(&change.key)
+                    && lease.is_some()
+                    && std::mem::replace(own, lease) != lease
+                {
+                    format!("(token {token}) is overwritten with another lease")
                 } else if let Some(token) = change.token().filter(|token| last_token != Some(*token)) {
                     last_token = Some(token);
                     format!("is written with token {token}")
                 } else if change.put.is_none()
-                    && let Some(token) = leased.remove(&change.key)
+                    && let Some((token, _)) = leased.remove(&change.key)
                 {
                     format!("(token {token}) is deleted")
                 } else {
