@@ -14,6 +14,8 @@ mod history;
 mod keeper;
 mod line;
 mod processes;
+#[cfg(test)]
+mod proxies_test;
 mod replica;
 mod report;
 mod run;
