@@ -126,6 +126,7 @@ fn the_store_and_its_tests_build_no_kubernetes_crate() {
     let is_of_the_store = |folder: &Path| {
         folder == "chaos-tests"
             || folder == "chaos-tests/markup"
+            || folder == "chaos-tests/program"
             || ["store", "lib", "proto", "dev"].iter().any(|it| folder.starts_with(it))
     };
     let offenders: Vec<_> = built.iter().filter(|it| !is_of_the_store(it)).map(|it| it.display().to_string()).collect();
