@@ -24,6 +24,8 @@ const RESTART_AFTER: Duration = Duration::from_millis(500);
 const GONE_WITHIN: Duration = Duration::from_secs(20);
 /// Of the report, in one poll.
 const READ_BYTES_MAX: u64 = 4 << 20;
+/// Of a replica's output, and of a process's report. A flood would fill the disk.
+const FILE_BYTES_MAX: u64 = 64 << 20;
 const TAIL_BYTES: u64 = 2048;
 const TAIL_LINES: usize = 8;
 
@@ -146,6 +148,7 @@ impl Replica {
     /// What has happened since the last call. Restarts the replica if that is due.
     pub(crate) fn poll(&mut self, settings: &Settings) -> Result<Vec<Event>, Error> {
         let status = self.keeper.as_mut().and_then(|keeper| keeper.0.try_wait().ok().flatten());
+        self.check_sizes()?;
         let mut events = self.lines()?;
         if let Some(status) = status {
             // What a shell returns if it cannot execute, or cannot find, a command.
@@ -158,6 +161,15 @@ impl Replica {
             events.push(self.start(settings)?);
         }
         Ok(events)
+    }
+
+    /// Passes once the replica is killed, so that the run can still be checked.
+    fn check_sizes(&self) -> Result<(), Error> {
+        let mut paths = self.report.iter().map(|report| report.path.clone()).chain([self.log()]);
+        let is_large = |path: &PathBuf| fs::metadata(path).is_ok_and(|file| file.len() > FILE_BYTES_MAX);
+        let Some(path) = paths.find(|path| self.keeper.is_some() && is_large(path)) else { return Ok(()) };
+        let mebibytes = FILE_BYTES_MAX >> 20;
+        Err(Error::Inconclusive(format!("{} wrote more than {mebibytes} MiB to {}", self.process, path.display())))
     }
 
     /// After an error, the report is not read again.

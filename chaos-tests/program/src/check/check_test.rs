@@ -71,7 +71,8 @@ fn passing() -> Vec<(&'static str, Event)> {
         ("last cache", cache(2, 15, "bcde")),
         ("", due(Demand::Cache { replica: 0, revision: 15 })),
         ("", put(16, "/time", "12:30")),
-        ("", put(17, "/time", "1:30")),
+        ("stopped", put(17, "/time", "1:30")),
+        ("", due(Demand::Stops { election: "/e".into(), token: 3, quiet: Duration::from_secs(2) })),
     ]
 }
 
@@ -87,7 +88,7 @@ fn history(name: &str, replacement: &Event) -> History {
 fn the_passing_run_exercises_every_rule() {
     let (violations, checked) = check(&history("none", &nothing()), true);
     assert!(violations.is_empty(), "{violations:?}");
-    assert_eq!(checked, Checked { writes_with_token: 3, acts: 5, cache_lines: 4, recoveries: 4 });
+    assert_eq!(checked, Checked { writes_with_token: 3, acts: 5, cache_lines: 4, recoveries: 5 });
 }
 
 #[test]
@@ -103,6 +104,7 @@ fn one_changed_record_is_a_violation_with_its_explanation() {
         ("write", put(12, "/state", "4:y"), Rule::Fencing, "a replica put /state with token 4"),
         ("late act", act(1, 4), Rule::Election, "/e/2 was deleted at revision 9, while token 3 led"),
         ("late act", act(1, 3), Rule::Election, "so did replica-1"),
+        ("stopped", act(0, 3), Rule::Election, "replica-1 never stopped acting as the leader of /e with token 3"),
         ("first act", act(0, 2), Rule::Election, "no key of that election"),
         ("waiter expires", nothing(), Rule::Election, "/e/3 was never the oldest"),
         ("leader expires", nothing(), Rule::Election, "/e/3 was never the oldest"),

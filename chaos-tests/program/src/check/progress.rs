@@ -1,14 +1,17 @@
 //! Progress: what the program has to show after a fault. The run waits for the same predicate that is checked here.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::{Rule, Violation};
-use crate::history::{DATA, Event, Record, acts, cache_revision, caches, changes, replica_name};
+use crate::history::{Act, DATA, Event, Record, acts, cache_revision, caches, changes, replica_name};
 
 const STALLED: &str = "A call without a deadline, a loop that ends at its first error, a client that uses only one endpoint, \
     an election key without a lease, or a key of a failed campaign whose lease is still renewed.";
 const STALE: &str =
     "The watch ended, and was not opened again. After a compaction, list again and watch from the list's revision.";
+const UNAWARE: &str = "The leader does not notice that its lease or its key is gone. Stop its work when the session ends, or when \
+    a fenced write fails.";
 
 /// One act or write may have been in flight during the fault, so it takes two to show progress.
 #[derive(Clone, Debug)]
@@ -23,6 +26,8 @@ pub(crate) enum Demand {
     Successor { election: String, token: i64 },
     /// The cache of this replica reaches this revision.
     Cache { replica: usize, revision: i64 },
+    /// There has been no act with this token, whose key is gone, for the time `quiet`.
+    Stops { election: String, token: i64, quiet: Duration },
 }
 
 impl Demand {
@@ -42,6 +47,11 @@ impl Demand {
                 acts(records).any(|act| act.election == election && act.token > *token)
             }
             Demand::Cache { replica, revision } => cache_revision(records, *replica) >= Some(*revision),
+            Demand::Stops { election, token, quiet } => {
+                // The suite's own writes keep the last record recent.
+                let now = records.last().map_or(Duration::ZERO, |record| record.at);
+                last_act(records, election, *token).is_none_or(|act| act.at + *quiet <= now)
+            }
         }
     }
 
@@ -59,8 +69,16 @@ impl Demand {
                 ),
                 None => format!("{} reported no cache", replica_name(*replica)),
             },
+            Demand::Stops { election, token, .. } => {
+                let who = last_act(records, election, *token).map(|act| act.process.to_string()).unwrap_or_default();
+                format!("{who} never stopped acting as the leader of {election} with token {token}, whose key is gone")
+            }
         }
     }
+}
+
+fn last_act<'h>(records: &'h [Record], election: &str, token: i64) -> Option<Act<'h>> {
+    acts(records).rfind(|act| act.election == election && act.token == token)
 }
 
 pub(super) fn count(records: &[Record]) -> usize {
@@ -75,6 +93,7 @@ pub(super) fn check(records: &[Record]) -> Option<Violation> {
         }
         let (rule, cause) = match demand {
             Demand::Cache { .. } | Demand::AnyCache { .. } => (Rule::Cache, STALE),
+            Demand::Stops { .. } => (Rule::Election, UNAWARE),
             _ => (Rule::Progress, STALLED),
         };
         let what =

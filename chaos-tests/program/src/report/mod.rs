@@ -18,6 +18,7 @@ use crate::history::History;
 use crate::{Fault, Settings};
 
 const SCHEMA: u32 = 1;
+const PAGE: &str = "program.html";
 /// The terminal shows this many entries of the timeline, up to the first violation.
 const PRINTED_ENTRIES_MAX: usize = 16;
 
@@ -124,6 +125,15 @@ impl fmt::Display for Outcome {
     }
 }
 
+/// Removes the files of an earlier command, which would pass for this one's if it wrote none.
+pub(crate) fn remove_earlier(directory: &Path) -> io::Result<()> {
+    let remove = |ending| match fs::remove_file(directory.join(PAGE).with_extension(ending)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    };
+    ["html", "json", "xml"].into_iter().try_for_each(remove)
+}
+
 /// The results of all runs of a command.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
@@ -177,7 +187,7 @@ impl Report {
     /// # Errors
     /// If a file cannot be written.
     pub fn write(&self, directory: &Path) -> io::Result<PathBuf> {
-        let page = directory.join("program.html");
+        let page = directory.join(PAGE);
         fs::create_dir_all(directory)?;
         fs::write(page.with_extension("json"), serde_json::to_string_pretty(self)?)?;
         fs::write(page.with_extension("xml"), self.junit())?;

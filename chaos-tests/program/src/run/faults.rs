@@ -2,6 +2,7 @@
 //!
 //! Without `act` lines the leader is unknown, so a fault of the leader strikes each replica in turn.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
@@ -21,6 +22,8 @@ use crate::{Error, failed};
 const WRITE_DELAY: Duration = Duration::from_millis(100);
 /// The least time between a replica's list and its watch, in which the suite writes.
 const LIST_DELAY: Duration = Duration::from_millis(200);
+/// How long a leader may be idle between two writes with its token, beyond the time between its acts.
+const WRITE_WITHIN: Duration = Duration::from_secs(10);
 const BYPASS: &str = "it may have bypassed its proxies; turn off the client's discovery of members";
 
 /// A fault, timed to expose one kind of mistake.
@@ -159,26 +162,36 @@ impl Run<'_> {
         victim.term.as_ref().is_some_and(|(election, token)| self.history.candidate(election, *token).is_some())
     }
 
-    /// Holds one direction from the victim's next write on, or from now if its writes cannot be recognized.
-    async fn hold_at_write(&mut self, victim: &Victim, flow: Flow) -> Result<(), Error> {
+    /// The highest token of the victim's election with which a value has begun.
+    fn written_token(&self, victim: &Victim) -> Option<i64> {
+        let ((election, _), records) = (victim.term.as_ref()?, &self.history.records);
+        let tokens: BTreeSet<i64> = acts(records).filter(|act| act.election == election).map(|act| act.token).collect();
+        changes(records).filter_map(|(_, change)| change.token()).filter(|token| tokens.contains(token)).max()
+    }
+
+    /// Holds one direction from the victim's next write on, and returns true, or from now if no write can be recognized.
+    async fn hold_at_write(&mut self, victim: &Victim, flow: Flow) -> Result<bool, Error> {
         let index = victim.index;
         let is_holding = move |run: &Run<'_>| run.replicas[index].proxies.is_holding(flow);
-        let own = victim.term.as_ref().map(|(_, token)| *token);
-        let is_own = |token: &i64| own.is_none_or(|own| own == *token);
-        let written = changes(&self.history.records).rev().find_map(|(_, change)| change.token().filter(is_own));
-        if let Some(token) = written {
+        let is_deposed = |run: &Run<'_>| victim.term.is_some() && !run.has_key(victim);
+        let (token, within) = match &victim.term {
+            Some((_, own)) => (self.written_token(victim).map(|_| *own), WRITE_WITHIN),
+            None => (changes(&self.history.records).rev().find_map(|(_, change)| change.token()), MOMENT),
+        };
+        if let Some(token) = token {
             self.replicas[index].proxies.delay_requests(WRITE_DELAY);
             self.replicas[index].proxies.hold_from(markers(token), flow);
-            if self.allow(self.period * 2 + MOMENT, is_holding).await? {
-                return Ok(());
+            self.allow(self.period * 2 + within, |run| is_holding(run) || is_deposed(run)).await?;
+            if is_holding(self) {
+                return Ok(true);
             }
         }
-        if victim.term.is_some() && !self.has_key(victim) {
+        if is_deposed(self) {
             return Err(Error::Missed(format!("{} lost its leadership too early", victim.name)));
         }
         self.replicas[index].proxies.hold(flow);
         match self.allow(self.period * 2 + self.ttl + MOMENT, is_holding).await? {
-            true => Ok(()),
+            true => Ok(false),
             false => Err(Error::Missed(format!("no bytes of {} were held; {BYPASS}", victim.name))),
         }
     }
@@ -212,17 +225,33 @@ impl Run<'_> {
     }
 
     async fn pause_leader(&mut self, victim: &Victim) -> Result<(), Error> {
-        self.hold_at_write(victim, Flow::Requests).await?;
+        let holds_write = self.hold_at_write(victim, Flow::Requests).await?;
         // A running client would cancel the request at its deadline.
         self.replicas[victim.index].signal(Signal::STOP);
         self.note(format!("{} is paused, and its last request is held back", victim.name));
         self.await_expiry(victim).await?;
         self.require_successor(victim, &format!("{} was paused", victim.name)).await?;
+        self.await_later_write(victim, holds_write).await?;
         self.note(format!("the held request of {} is delivered", victim.name));
         self.replicas[victim.index].proxies.heal();
         self.linger(MOMENT / 2).await?;
         self.note(format!("{} resumes", victim.name));
         Ok(())
+    }
+
+    /// In a program that writes tokens, only a held write that follows a successor's can show that fencing is missing.
+    async fn await_later_write(&mut self, victim: &Victim, holds_write: bool) -> Result<(), Error> {
+        let (Some((_, own)), Some(_)) = (&victim.term, self.written_token(victim)) else { return Ok(()) };
+        let has_successor_written = |run: &Run<'_>| run.written_token(victim) > Some(*own);
+        if holds_write && self.allow(self.period * 2 + WRITE_WITHIN, has_successor_written).await? {
+            return Ok(());
+        }
+        let who = if holds_write { "its successor" } else { "it" };
+        Err(Error::Missed(format!(
+            "{} was paused, but {who} wrote no value with its token in time; a leader has to write one at least every {} s",
+            victim.name,
+            WRITE_WITHIN.as_secs()
+        )))
     }
 
     /// All waiters are paused, because only a leader's key can be told from the others.

@@ -3,6 +3,7 @@
 mod faults;
 mod wait;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use std::{fs, io};
@@ -15,9 +16,9 @@ use rustix::process::Signal;
 
 pub use self::faults::Fault;
 use crate::check::Demand;
-use crate::history::{DATA, Event, History, MARK, acts, cache_revision, caches, changes};
+use crate::history::{DATA, Event, History, MARK, acts, cache_revision, caches, changes, elections_of};
 use crate::replica::Replica;
-use crate::report::Outcome;
+use crate::report::{Outcome, remove_earlier};
 use crate::store::Store;
 use crate::{Error, Settings, failed};
 
@@ -107,6 +108,7 @@ impl<'s> Run<'s> {
         let (out, kept) =
             (settings.out.join(name), settings.keep.as_ref().map(|keep| keep.join(format!("program-{name}"))));
         renew(&out)?;
+        remove_earlier(&settings.out).map_err(failed("remove an earlier report"))?;
         kept.as_deref().map(renew).transpose()?;
         let store = Store::start(&settings.target, kept, seed).await?;
         while store.put(MARK, "").await? < FIRST_REVISION {}
@@ -142,6 +144,7 @@ impl<'s> Run<'s> {
         self.require_progress("the fault was over").await?;
         // For what a resumed replica does wrong only now.
         self.linger(MOMENT).await?;
+        self.require_deposed_to_stop().await?;
         self.require_final_caches().await
     }
 
@@ -257,14 +260,32 @@ impl<'s> Run<'s> {
         if is_met { Ok(()) } else { Err(Error::Stalled) }
     }
 
+    /// Without this, a leader that never notices its loss would pass, and its acts would even count as progress.
+    async fn require_deposed_to_stop(&mut self) -> Result<(), Error> {
+        let (records, quiet) = (&self.history.records, self.period * 2 + MOMENT);
+        let now = self.began.elapsed();
+        let recent = acts(records).rev().take_while(|act| act.at + quiet > now);
+        let terms: BTreeSet<(&str, i64)> = recent.map(|act| (act.election, act.token)).collect();
+        let is_deposed = |(election, token): &(&str, i64)| {
+            let mut keys = changes(records).filter(|(_, change)| change.revision == *token);
+            keys.any(|(_, change)| elections_of(&change.key).any(|name| name == election.as_bytes()))
+                && self.history.candidate(election, *token).is_none()
+        };
+        let demand = |(election, token): (&str, i64)| Demand::Stops { election: election.to_owned(), token, quiet };
+        let demands: Vec<Demand> = terms.into_iter().filter(is_deposed).map(demand).collect();
+        for demand in demands {
+            self.require(demand, "the fault was over").await?;
+        }
+        Ok(())
+    }
+
     async fn require_final_caches(&mut self) -> Result<(), Error> {
         if !self.has_caches() {
             return Ok(());
         }
         self.store.stop_writing().await?;
-        let last = format!("{DATA}last");
-        self.store.put(&last, "last").await?;
-        self.store.delete(&last).await?;
+        // A new key that stays: a cache that merges changes need not report one that came and went.
+        self.store.put(&format!("{DATA}last"), "last").await?;
         self.catch_up().await?;
         let revision = self.last_data_revision();
         for replica in 0..self.replicas.len() {

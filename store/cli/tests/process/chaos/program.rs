@@ -18,6 +18,20 @@ const MISTAKES: [(&str, &str, &str); 4] = [
 ];
 /// Writes through `$endpoints`, and reports nothing.
 const WRITER: &str = r#"while :; do etcdctl --endpoints "$endpoints" --command-timeout 1s put /a b; sleep 0.5; done"#;
+/// Checks that it leads, and then writes, but far less often than it acts.
+const RARE_WRITER: &str = r#"
+e() { etcdctl --endpoints "$CHAOS_ENDPOINTS" "$@"; }
+token() { e get /e -w fields | awk '/CreateRevision/ {print $3}'; }
+lease=$(e lease grant 3 | cut -d' ' -f2)
+e lease keep-alive "$lease" &
+until printf 'create("/e") = "0"\n\nput /e x --lease=%s\n\n\n' "$lease" | e txn | grep -q SUCCESS; do sleep 1; done
+own=$(token) count=0
+while [ "$(token)" = "$own" ]; do
+    echo "act /e $own" >>"$CHAOS_REPORT"
+    sleep 0.3
+    [ $((count % 20)) != 1 ] || e put /state "$own:"
+    count=$((count + 1))
+done"#;
 
 /// Runs the command, checks its exit status, and returns its output.
 #[track_caller]
@@ -117,6 +131,42 @@ fn subjects_in_rust_are_judged_rightly_in_five_seeds() {
 }
 
 #[test]
+fn subjects_that_seldom_write_are_paused_in_a_write() {
+    assert_run(RARE_WRITER, &["--only=pause-leader", "--replicas=2"], 1, "A deposed leader wrote");
+}
+
+#[test]
+fn subjects_that_never_step_down_are_blamed() {
+    let repeat_first_act =
+        r#"while sleep 0.3; do act=$(grep -m1 ^act "$CHAOS_REPORT"); echo "$act" >>"$CHAOS_REPORT"; done"#;
+    let args = ["--only=pause-leader", "--replicas=2", "--recovery-timeout=5s"];
+    assert_run(&format!("{} & {repeat_first_act}", rust()), &args, 1, "never stopped acting as the leader");
+}
+
+#[test]
+fn subjects_that_merge_changes_are_not_blamed() {
+    // Passes on the latest cache line every 300 ms, and only if the keys differ.
+    let merge = r#"while sleep 0.3; do
+        set -- $(grep -s ^cache "$CHAOS_DIR/all" | tail -1)
+        [ "$3" = "$digest" ] || echo "$@" >>"$CHAOS_REPORT"
+        digest=$3
+    done"#;
+    let subject = format!(r#"CHAOS_REPORT="$CHAOS_DIR/all" {} & {merge}"#, rust());
+    assert_run(&subject, &["--only=lost-response", "--replicas=2"], 0, "1 passed");
+}
+
+#[test]
+fn subjects_that_cannot_start_leave_no_earlier_report() {
+    let out = tempfile::tempdir().unwrap();
+    let earlier = out.path().join("program/program.xml");
+    std::fs::create_dir(out.path().join("program")).unwrap();
+    std::fs::write(&earlier, "").unwrap();
+    let args = ["run", "program", "--subject=no-such-program", "--only=compact", "--out", out.path().to_str().unwrap()];
+    assert_status(&args, 4, "not found");
+    assert!(!earlier.exists());
+}
+
+#[test]
 fn subjects_in_rust_are_judged_rightly_on_etcd() {
     let subject = rust();
     assert_mistakes_are_found(&subject, "etcd", 1);
@@ -165,6 +215,7 @@ fn subjects_that_cannot_be_judged_are_not_blamed() {
     assert_run("no-such-program", &args, 4, "no-such-program: not found");
     assert_run("echo no licence; exit 7", &args, 3, "no licence");
     assert_run("echo leader >>$CHAOS_REPORT; sleep 600", &args, 3, "line 1, \"leader\": expected `act NAME TOKEN`");
+    assert_run("head -c 65M /dev/zero; sleep 600", &args, 3, "wrote more than 64 MiB");
     assert_run("sleep 600", &[&args[..], &["--recovery-timeout=1s"]].concat(), 3, "sent nothing to $CHAOS_ENDPOINTS");
     let members = "etcdctl --endpoints $CHAOS_ENDPOINTS member list | awk -F', ' '{print $5}' | paste -sd,";
     assert_run(&format!("endpoints=$({members}); {WRITER}"), &args, 3, "bypassed its proxies");
