@@ -60,6 +60,7 @@ inspect_image() {
 inspect() {
     local prefix=$1 fairlead=$1/bin/fairlead link unit page
     expect "a stripped binary" test -z "$(readelf --sections "$fairlead" | grep -E '\.symtab|\.debug_info')"
+    expect "no path of the machine that built it" test -z "$(strings "$fairlead" | grep -F -e /registry/src/ -e /.rustup/ -e /.cache/fairlead/target)"
     expect "only fairlead and its kubectl plugins in bin, so that it shadows no other program" test "$(ls -I 'kubectl-*' "$prefix/bin")" = fairlead
     inspect_notices "$prefix/share/doc/fairlead" libbpf zstd
     for link in "$prefix"/lib/fairlead/bin/*; do
@@ -212,6 +213,7 @@ install_store() {
     mkdir "$work/store"
     tar --extract --file "$(dist=$dist/store artifact .tar.gz)" --directory "$work/store" --strip-components=1
     expect "a stripped binary" test -z "$(readelf --sections "$etcd" | grep -E '\.symtab|\.debug_info')"
+    expect "no path of the machine that built it" test -z "$(strings "$etcd" | grep -F -e /registry/src/ -e /.rustup/ -e /.cache/fairlead/target)"
     expect "a binary without Kubernetes" test "$("$etcd" version -o json | jq 'has("kubernetes")')" = false
     expect "etcd's version" grep -q '^etcd Version: ' <<<"$("$etcd" --version)"
     expect "etcdutl under its name" grep -q '^etcdutl version: ' <<<"$("$work/store/bin/etcdutl" version)"

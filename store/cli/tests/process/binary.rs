@@ -20,6 +20,16 @@ fn check(program: &str, directory: &Path, arguments: &str, status: i32, expected
 }
 
 #[test]
+fn the_binary_names_no_source_file_by_its_path_on_this_machine() {
+    let binary = std::fs::read(PROGRAM).unwrap();
+    let first = |pattern| {
+        regex::bytes::Regex::new(pattern).unwrap().find(&binary).map(|it| it.as_bytes().escape_ascii().to_string())
+    };
+    assert!(first(r"/crates/tokio-[0-9.]+/src/").is_some() && first(r"db/db_impl/db_impl\.cc").is_some());
+    assert_eq!(first(r"/registry/src/[-+./\w&&[:ascii:]]+\.(rs|cc|c|h)"), None);
+}
+
+#[test]
 fn store_only_binary_has_the_store_commands_and_suggests_no_others() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
