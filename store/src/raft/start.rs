@@ -32,7 +32,7 @@ use super::storage::state_dir::StateDir;
 use super::storage::state_machine::StateMachine;
 use super::storage::voting::Voting;
 use super::storage::watchdog::{self, End};
-use super::storage::{Replica, force};
+use super::storage::{Replica, force, roles};
 use super::writes::{Writes, proposer, upgrade};
 use crate::base::config::Config;
 use crate::base::metrics::Metrics;
@@ -240,6 +240,9 @@ pub(crate) async fn start(
     let raft = Raft::build(member, raft_config, factory, log_store, machine).await;
     let raft = raft.map_err(|error| Error::Raft(error.to_string()))?;
 
+    let mut tasks = JoinSet::new();
+    let (signal, roles) = tokio::sync::watch::channel(());
+    tasks.spawn_boxed(roles::signal_changes(raft.server_metrics(), signal));
     let (archiving, fatal) = Default::default();
     let replica = Replica {
         me: member,
@@ -251,6 +254,7 @@ pub(crate) async fn start(
         tables,
         mvcc,
         applied,
+        roles,
         timing,
         metrics,
         shutdown: shutdown.clone(),
@@ -263,7 +267,6 @@ pub(crate) async fn start(
     replica.voting.attach(&replica);
     let inbox = Inbox::new(Arc::clone(&replica), Arc::clone(&opened.state), incoming);
     let (node, followed) = assemble(config, &replica, &opened.log, inbox, &peers, names.keys().copied().collect());
-    let mut tasks = JoinSet::new();
     if opened.state.engine().has_files() {
         tasks.spawn_boxed(node.inbox.remove_abandoned_files());
     }
@@ -273,7 +276,7 @@ pub(crate) async fn start(
     // For the calls that are made before raft runs.
     peers.learn(&members.roster().seats);
     tasks.spawn_boxed(reconfigure::run(Arc::clone(&node.reconfiguration), shutdown.clone()));
-    tasks.spawn_boxed(peers::members::follow(peers.clone(), members, replica.raft.clone(), shutdown.clone()));
+    tasks.spawn_boxed(peers::members::follow(peers.clone(), Arc::clone(&replica)));
     tasks.spawn_boxed(peers::probe::run(peers, shutdown.clone()));
     tasks.spawn_boxed(proposer::run(Arc::clone(&node.writes), shutdown.clone()));
     let (log, disk_work) = (opened.log.clone(), opened.state.disk_work.clone());

@@ -152,7 +152,7 @@ impl Leadership {
 
     /// Waits until the named term is a wanted one.
     pub(crate) async fn wait_for_term(&self, is_wanted: &(dyn Fn(&Term) -> bool + Sync)) -> Term {
-        let (mut changes, mut heard) = (self.replica.raft.server_metrics(), self.heard.newest.subscribe());
+        let (mut changes, mut heard) = (self.replica.role_changes(), self.heard.newest.subscribe());
         loop {
             if let Some(term) = self.named_term().filter(is_wanted) {
                 return term;
@@ -230,11 +230,11 @@ pub(crate) struct Followed {
 /// Keeps both up to date until shutdown.
 pub(crate) async fn follow(leadership: Arc<Leadership>, followed: Followed, shutdown: CancellationToken) {
     let Followed { leader, leading } = followed;
-    let mut changes = leadership.replica.raft.server_metrics();
+    let (mut changes, server) = (leadership.replica.role_changes(), leadership.replica.raft.server_metrics());
     let mut metrics = leadership.replica.raft.metrics();
     let mut seen = None;
     loop {
-        catch_up(&mut metrics, &changes).await;
+        catch_up(&mut metrics, &server).await;
         let belief = leadership.heard.judge(|| believe(&leadership));
         let believed = belief.leader.map(MemberId);
         if leader.send_if_modified(|known| std::mem::replace(known, believed) != believed) {

@@ -2,28 +2,21 @@
 //!
 //! openraft makes channels only where it replicates, which is at the leader; a follower forwards too.
 
+use std::sync::Arc;
+
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use openraft::Raft;
-use openraft::async_runtime::watch::WatchReceiver;
-use tokio_util::sync::CancellationToken;
 
 use super::Peers;
-use crate::raft::base::types::TypeConfig;
 use crate::raft::base::wire;
-use crate::raft::storage::state_machine::StateMachine;
-use crate::state::member::Members;
+use crate::raft::storage::Replica;
 
 /// Learns the addresses of each membership that becomes effective, and notifies and forgets the removed members, until shutdown.
-pub(crate) async fn follow(
-    peers: Peers,
-    members: Members,
-    raft: Raft<TypeConfig, StateMachine>,
-    shutdown: CancellationToken,
-) {
-    let (mut changes, mut roster) = (raft.server_metrics(), members.watch_roster());
+pub(crate) async fn follow(peers: Peers, replica: Arc<Replica>) {
+    let (members, shutdown) = (&replica.tables.members, &replica.shutdown);
+    let (mut changes, mut roster) = (replica.role_changes(), members.watch_roster());
     let mut notices = FuturesUnordered::new();
     loop {
-        let effective = changes.borrow_and_update().membership_config.clone();
+        let effective = replica.effective_membership();
         let seats = wire::seats(effective.membership());
         peers.learn(&seats);
         peers.announce(wire::membership_log_id(&effective));

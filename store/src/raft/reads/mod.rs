@@ -182,7 +182,7 @@ impl Reads {
 pub(super) async fn run(reads: Arc<Reads>, shutdown: CancellationToken) {
     let (mut links, mut events) = ReadLinks::new(reads.peers.clone(), reads.replica.timing.election);
     let mut rounds = Rounds::new(reads.replica.timing.election);
-    let mut changes = reads.replica.raft.server_metrics();
+    let mut changes = reads.replica.role_changes();
     // One timer that is never cancelled: setting a timer for each round would cost a system call each.
     let (mut tick, mut ticking) = (pin!(sleep(OVERDUE)), false);
     let mut stopped = pin!(shutdown.cancelled());

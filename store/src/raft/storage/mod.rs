@@ -1,7 +1,7 @@
 //! openraft's storage: the log, the vote, the applied state and its snapshots.
 //!
 //! Only openraft changes them. The other parts read them, and reach openraft, through [`Replica`].
-//! Tasks: `retention` has the log purged, and `watchdog` ends a member whose core or engine is dead.
+//! Tasks: `retention` has the log purged, `roles` signals changes of leader and membership, and `watchdog` ends a member whose core or engine is dead.
 
 pub(super) mod align;
 pub(super) mod answers;
@@ -18,6 +18,7 @@ pub(crate) mod offline;
 pub(super) mod receiving;
 pub(super) mod replica;
 pub(super) mod retention;
+pub(super) mod roles;
 pub(crate) mod seed;
 pub(super) mod snapshot;
 pub(super) mod state_dir;

@@ -40,6 +40,7 @@ pub(crate) struct Replica {
     pub(crate) tables: Tables,
     pub(crate) mvcc: Mvcc,
     pub(crate) applied: watch::Receiver<u64>,
+    pub(crate) roles: watch::Receiver<()>,
     pub(crate) timing: Timing,
     pub(crate) metrics: Metrics,
     pub(crate) shutdown: CancellationToken,
@@ -68,6 +69,13 @@ impl Replica {
             Ok(_) => Ok(()),
             Err(_) => Err(Unserved::Stopped),
         }
+    }
+
+    /// Signals each later change of the vote, the role, the leader or the membership. It closes when openraft ends.
+    pub(crate) fn role_changes(&self) -> watch::Receiver<()> {
+        let mut changes = self.roles.clone();
+        changes.mark_unchanged();
+        changes
     }
 
     pub(crate) fn is_committed(&self, index: u64) -> bool {

@@ -10,6 +10,7 @@
 //! Does not: shorten a log whose entries are not applied.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use openraft::RaftMetrics;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -35,6 +36,9 @@ const CATCH_UP_FACTOR: u64 = 32;
 const TIGHT_FACTOR: u64 = 2;
 /// The same for entries that are not yet archived: 256 MiB by default.
 const ARCHIVE_FACTOR: u64 = 8;
+
+/// Between two looks at the log. The metrics change several times for each entry.
+const PAUSE: Duration = Duration::from_millis(20);
 
 /// How long the log may become.
 pub(crate) struct Retention {
@@ -84,6 +88,7 @@ impl Retention {
                         return;
                     }
                 }
+                tokio::time::sleep(PAUSE).await;
             }
         };
         tokio::select! {

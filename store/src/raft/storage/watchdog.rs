@@ -20,6 +20,9 @@ pub(crate) const MARKER: &str = "raft or its state machine has failed; exiting";
 
 /// Ends the process when openraft's core has ended outside a shutdown.
 pub(crate) async fn watch(replica: Arc<Replica>, abort: End, shutdown: CancellationToken) {
+    // The full metrics change with every step of the core, so they are followed only from its end on.
+    let mut changes = replica.role_changes();
+    shutdown.run_until_cancelled(async { while changes.changed().await.is_ok() {} }).await;
     let mut metrics = replica.raft.metrics();
     loop {
         let reason = match &metrics.borrow_and_update().running_state {

@@ -65,12 +65,17 @@ impl Window {
         if self.batches == 0 {
             return Some(Duration::ZERO);
         }
+        // A commit includes the round trips, so after a quick one there is no need to ask for them.
+        let commit_time = *self.commit_times.iter().min()?;
+        if self.batches >= BATCHES_MAX || self.bytes >= BYTES_MAX || commit_time < DISTANT_ROUND_TRIP_MIN {
+            return None;
+        }
         let Distance { leader, quorum } = distance();
-        if self.batches >= BATCHES_MAX || self.bytes >= BYTES_MAX || leader.max(quorum) < DISTANT_ROUND_TRIP_MIN {
+        if leader.max(quorum) < DISTANT_ROUND_TRIP_MIN {
             return None;
         }
         let network = leader + quorum;
-        let work = self.commit_times.iter().min()?.saturating_sub(network);
+        let work = commit_time.saturating_sub(network);
         if work > 2 * network {
             // Disks or processors are the limit, and smaller batches would only add to their load.
             None

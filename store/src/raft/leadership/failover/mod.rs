@@ -68,14 +68,18 @@ impl Drop for OpenStream {
 
 /// Runs until shutdown.
 pub(crate) async fn run(leadership: Arc<Leadership>) {
-    let (me, mut changes) = (leadership.replica.me, leadership.replica.raft.server_metrics());
+    let (me, mut changes) = (leadership.replica.me, leadership.replica.role_changes());
     loop {
-        let is_voter = changes.borrow_and_update().membership_config.voter_ids().any(|id| id == me);
+        let is_voter = leadership.replica.effective_membership().voter_ids().any(|id| id == me);
         let following = async {
-            if let Some(term) = leadership.named_term().filter(|term| is_voter && term.leader != me) {
-                follow(&leadership, term).await;
-            }
-            std::future::pending().await
+            let Some(term) = leadership.named_term().filter(|term| is_voter && term.leader != me) else {
+                return std::future::pending().await;
+            };
+            follow(&leadership, term).await;
+            // If openraft has ignored the campaign, the leader's next message begins the watch anew.
+            let mut metrics = leadership.replica.raft.server_metrics();
+            metrics.borrow_and_update();
+            metrics.changed().await.ok();
         };
         tokio::select! {
             biased;

@@ -22,9 +22,8 @@ use crate::raft::peers::vitals::{Problem, Vitals};
 
 /// Runs until shutdown.
 pub(crate) async fn run(leadership: Arc<Leadership>) {
-    let mut changes = leadership.replica.raft.server_metrics();
+    let mut changes = leadership.replica.role_changes();
     loop {
-        changes.borrow_and_update();
         leadership.fitness.state().is_unreachable = false;
         let leading = async {
             keep_surveying(&leadership).await;
