@@ -340,8 +340,8 @@ impl Group<'_> {
         earlier: Earlier,
     ) {
         let key = change.key();
-        let live = head.map(|head| (head, change.kv));
-        self.group.overlay.push(key.clone(), Version { revision: at, live, earlier });
+        let (live, is_creation) = (head.map(|head| (head, change.kv)), kind == Kind::Put { created: true });
+        self.group.overlay.push(key.clone(), Version { revision: at, live, is_creation, earlier });
         let previous = previous.map(Into::into);
         self.group.open.push(Event { key, kind, encoded: change.event, previous });
     }

@@ -102,14 +102,7 @@ pub(crate) trait Live {
     fn records(&self, revisions: &[Revision]) -> Result<Vec<Bytes>, Error>;
 
     /// How many keys of `range` exist at `at`.
-    fn count(&self, range: &KeyRange, at: i64) -> Result<i64, Error> {
-        let mut count = 0;
-        self.visit(range, at, Direction::Ascending, &mut |_| {
-            count += 1;
-            Ok(ControlFlow::Continue(()))
-        })?;
-        Ok(count)
-    }
+    fn count(&self, range: &KeyRange, at: i64) -> Result<i64, Error>;
 
     /// How many keys of `range` exist at `at`, where an earlier page of the same list has left that.
     fn known_remaining(&self, range: &KeyRange, at: i64) -> Option<i64> {

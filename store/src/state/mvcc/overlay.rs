@@ -26,6 +26,8 @@ pub(crate) struct Version {
     pub revision: Revision,
     /// What it made of the key; `None` is a tombstone.
     pub live: Option<(Head, Bytes)>,
+    /// Whether the key did not exist before it.
+    pub is_creation: bool,
     /// The changes before it.
     pub earlier: Earlier,
 }
@@ -65,13 +67,23 @@ impl Overlay {
 
     /// Keys of `range` that the group had changed by `at`, with the newest change up to then.
     fn at(&self, range: &KeyRange, at: i64, direction: Direction) -> Changed<'_> {
+        Changed { keys: self.within(range), at, direction, next: None }
+    }
+
+    fn within(&self, range: &KeyRange) -> Range<'_, Bytes, Vec<Version>> {
         let bounds: (Bound<&[u8]>, Bound<&[u8]>) = match range {
             KeyRange::One(key) => (Bound::Included(key), Bound::Included(key)),
             KeyRange::Span(from, to) => {
                 (Bound::Included(from), to.as_ref().map_or(Bound::Unbounded, |to| Bound::Excluded(&to[..])))
             }
         };
-        Changed { keys: self.keys.range::<[u8], _>(bounds), at, direction, next: None }
+        self.keys.range::<[u8], _>(bounds)
+    }
+
+    /// By how much the group had changed the number of keys of `range` by `at`.
+    fn count_change(&self, range: &KeyRange, at: i64) -> i64 {
+        let versions = self.within(range).flat_map(|(_, versions)| versions).filter(|it| it.revision.main <= at);
+        versions.map(|version| i64::from(version.is_creation) - i64::from(version.live.is_none())).sum()
     }
 }
 
@@ -169,6 +181,13 @@ impl Live for Overlaid<'_> {
             stopped = visit_version(key, version, visit)?.is_break();
         }
         Ok(())
+    }
+
+    fn count(&self, range: &KeyRange, at: i64) -> Result<i64, Error> {
+        if range.is_empty() {
+            return Ok(0);
+        }
+        Ok(self.below.count(range, at.min(self.below.revision()))? + self.overlay.count_change(range, at))
     }
 
     fn current(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {

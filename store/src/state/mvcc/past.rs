@@ -118,6 +118,9 @@ impl View<'_> {
 
     /// Counts the keys of `range` at `at` one by one. A key that was created by then needs no lookup.
     pub(super) fn walk(&self, range: &KeyRange, at: i64) -> Result<i64, Error> {
+        if at >= self.revision() && matches!(range, KeyRange::Span(..)) {
+            return self.count_rows(range);
+        }
         let (mut locator, mut count) = (Locator::new(self, at), 0);
         self.visit(range, self.revision(), Direction::Ascending, &mut |row| {
             let existed = row.revision.main <= at
@@ -131,6 +134,18 @@ impl View<'_> {
             while let Some((key, grave)) = graves.next_before(None)? {
                 count += i64::from(locator.locate(&key, grave.revision, grave.earlier.list())?.is_some());
             }
+        }
+        Ok(count)
+    }
+
+    /// The present needs no row decoded.
+    fn count_rows(&self, range: &KeyRange) -> Result<i64, Error> {
+        let ((from, to), mut count) = (range.rows(), 0);
+        if !range.is_empty() {
+            self.snapshot().scan(Family::Latest, &from, Some(&to), Direction::Ascending, &mut |_, _| {
+                count += 1;
+                ControlFlow::Continue(())
+            })?;
         }
         Ok(count)
     }

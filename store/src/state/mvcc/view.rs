@@ -45,7 +45,7 @@ pub struct View<'a> {
     base: OnceCell<i64>,
     /// Why the record of the revision could not be read: then nothing can.
     fault: Option<String>,
-    /// How it counts long ranges; one that a group or the compactor makes walks them.
+    /// How it counts long ranges; one that the compactor makes walks them.
     counting: Option<Counting<'a>>,
 }
 

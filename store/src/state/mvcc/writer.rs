@@ -20,6 +20,7 @@ use fairlead_proto::served::etcdserverpb::request_op::Request;
 use fairlead_proto::served::etcdserverpb::response_op::Response;
 
 use super::cost::Held;
+use super::count::Counting;
 use super::error::Error;
 use super::fence::{Fenced, count_change};
 use super::header_cache::HeaderCache;
@@ -61,6 +62,7 @@ impl Writer {
             shared: &self.shared,
             engine: &*self.engine,
             snapshot: OnceCell::new(),
+            fenced: OnceCell::new(),
             committed: &mut self.state,
             headers: &mut self.headers,
             headers_are_ahead: false,
@@ -102,6 +104,8 @@ pub struct Group<'w> {
     pub(crate) shared: &'w Shared,
     pub(crate) engine: &'w dyn Engine,
     pub(crate) snapshot: OnceCell<Box<dyn Snapshot + 'w>>,
+    /// The fences, and the revision up to which they hold. Only this group can move it on.
+    fenced: OnceCell<Option<(i64, Arc<Fenced>)>>,
     pub(crate) committed: &'w mut State,
     committed_layout: &'w mut Layout,
     pub(crate) headers: &'w mut HeaderCache,
@@ -338,7 +342,10 @@ impl<'w> Group<'w> {
     pub(crate) fn overlaid(&self) -> Overlaid<'_> {
         let revision = self.state().revision + i64::from(!self.group.open.is_empty());
         let jumps = self.group.jumps.as_ref();
-        Overlaid { below: self.view(), overlay: &self.group.overlay, headers: self.headers, jumps, revision }
+        let fenced =
+            self.fenced.get_or_init(|| self.shared.published().fenced.clone().map(|it| (it.valid_through(), it)));
+        let below = self.view().counting_with(Counting { shared: self.shared, fenced: fenced.as_ref() });
+        Overlaid { below, overlay: &self.group.overlay, headers: self.headers, jumps, revision }
     }
 
     fn run(

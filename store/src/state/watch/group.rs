@@ -362,8 +362,9 @@ impl Groups {
         assert!(matches!(watcher.place, Place::Unsynced { .. }) && watcher.next == found.next, "one pass at a time");
         self.leave_unsynced(found.id);
         let watcher = self.watchers.get_mut(&found.id).expect("just seen");
-        watcher.has_been_read_for = true;
         let delivered = found.batch.is_none_or(|batch| watcher.deliver(&batch, through).is_ok());
+        // A search whose result was refused is worth repeating.
+        watcher.has_been_read_for |= delivered || !found.was_searched;
         if delivered {
             watcher.next = watcher.next.max(through + 1);
             self.settle(found.id);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::batch::{Batch, Recorded, WatcherId};
 use super::config::Config;
+use super::index::Index;
 use super::range::{Filters, KeyRange};
 use super::source::{Source, SourceError};
 use super::watcher::Watcher;
@@ -59,6 +60,8 @@ pub(super) struct Found {
     pub(super) next: i64,
     /// The batch has all its events up to this revision.
     pub(super) through: i64,
+    /// Whether a search has found them, and not a read of all history.
+    pub(super) was_searched: bool,
     /// `None`: nothing of it concerns the watcher.
     pub(super) batch: Option<Arc<Batch>>,
 }
@@ -109,24 +112,39 @@ impl Pass {
                 Err(error) => return Err(error),
             };
             scanned_through = revisions.last().map_or(committed, |last| last.revision);
-            for recorded in revisions.into_iter().map(Recorded::from) {
-                let scanning = self.wants.iter_mut().filter(|(_, want)| want.through.is_none());
-                scanning.for_each(|(wanted, want)| want.take(wanted, &recorded));
-            }
+            self.distribute(revisions.into_iter().map(Recorded::from));
         }
         let mut found = Vec::new();
         for want in self.wants.into_values() {
             if want.previous {
                 want.batch.read_previous(source)?;
             }
-            let through = want.through.unwrap_or(scanned_through);
+            let (through, was_searched) = (want.through.unwrap_or(scanned_through), want.through.is_some());
             let batch = Some(Arc::new(want.batch)).filter(|batch| !batch.is_empty());
             let further = want.watchers.into_iter().filter(|(_, next)| *next <= through);
-            found.extend(further.map(|(id, next)| Found { id, next, through, batch: batch.clone() }));
+            found.extend(further.map(|(id, next)| Found { id, next, through, was_searched, batch: batch.clone() }));
         }
         // By id, not by hash, so that a seed replays.
         found.sort_unstable_by_key(|found| found.id);
         Ok(Read::Events { found })
+    }
+
+    /// Gives each event to the wants that no search has served.
+    fn distribute(&mut self, revisions: impl Iterator<Item = Recorded>) {
+        let (mut index, mut batches) = (Index::default(), HashMap::new());
+        for ((range, filters), want) in self.wants.iter_mut().filter(|(_, want)| want.through.is_none()) {
+            let (first, _) = want.watchers[0];
+            index.insert(range, *filters, first);
+            batches.insert(first, &mut want.batch);
+        }
+        for recorded in revisions {
+            for cell in recorded.cells.iter() {
+                index.matching(&cell.event, |class| {
+                    let batch = class.watchers.first().and_then(|first| batches.get_mut(first));
+                    batch.expect("each class is one want").push(recorded.revision, cell);
+                });
+            }
+        }
     }
 }
 
