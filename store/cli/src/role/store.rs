@@ -89,11 +89,7 @@ fn run_server(serve: Serve) -> anyhow::Result<u8> {
     if let Err(error) = raise_open_files_limit() {
         tracing::warn!(error = &error as &dyn std::error::Error, "cannot raise the limit on open files");
     }
-    allocator::limit_page_reclaim();
-    // With them each thread's first byte of a size makes 2 MiB resident (`docs/design/process.md`).
-    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-        tracing::warn!(error = &error as &dyn std::error::Error, "cannot turn transparent huge pages off");
-    }
+    allocator::configure();
     if lock_memory && let Err(error) = memory_lock::lock() {
         let advice = "set LimitMEMLOCK=infinity, or grant CAP_IPC_LOCK";
         tracing::warn!(error = format!("{error:#}"), advice, "--memory-mlock failed; memory can be swapped out");

@@ -78,6 +78,7 @@ pub(crate) struct Importer<'a> {
     batch_bytes: usize,
     /// The keys that `batch` changes. Only looked up, so its order does not matter.
     pending: HashMap<Bytes, Newest>,
+    has_graves: bool,
 }
 
 impl<'a> Importer<'a> {
@@ -99,6 +100,7 @@ impl<'a> Importer<'a> {
             batch: Batch::default(),
             batch_bytes: 0,
             pending: HashMap::new(),
+            has_graves: false,
         })
     }
 
@@ -190,7 +192,7 @@ impl<'a> Importer<'a> {
             let (revision, record_bytes) = (found.revision, found.record_bytes());
             return Ok(Newest::Live(Version { revision, record: value.slice_ref(found.kv), record_bytes }));
         }
-        let grave = self.engine.get(Family::Graves, &row)?;
+        let grave = if self.has_graves { self.engine.get(Family::Graves, &row)? } else { None };
         Ok(Newest::Absent(grave.map(|value| read_grave(&row, &value)).transpose()?.map(|grave| grave.revision)))
     }
 
@@ -216,6 +218,7 @@ impl<'a> Importer<'a> {
         let newest = if delete {
             self.batch.delete(Family::Latest, change.key_row.clone());
             if is_event {
+                self.has_graves = true;
                 self.batch.put(Family::Graves, change.key_row.clone(), change.key_value.clone());
             }
             Newest::Absent(is_event.then_some(at))

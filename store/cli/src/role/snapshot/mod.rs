@@ -67,7 +67,7 @@ pub(crate) enum Command {
 
 impl Command {
     pub(crate) fn execute(&self, form: Form, key_file: Option<&Path>, out: &mut impl Write) -> anyhow::Result<()> {
-        super::store::allocator::limit_page_reclaim();
+        super::store::allocator::configure();
         #[cfg(feature = "failpoints")]
         fairlead_store::base::planted::from_environment()?;
         let keys = || keys(key_file);

@@ -9,8 +9,17 @@ use std::ffi::c_long;
 /// Pages of one size class that a thread takes back by freeing. A page of the block cache is 512 KiB.
 const RECLAIMED_PAGES_MAX: c_long = 4;
 
+/// Sets the process up for a store's many threads.
+pub(crate) fn configure() {
+    limit_page_reclaim();
+    // With them each thread's first byte of a size makes 2 MiB resident (`docs/design/process.md`).
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+        tracing::warn!(error = &error as &dyn std::error::Error, "cannot turn transparent huge pages off");
+    }
+}
+
 /// Keeps freed memory available to all threads.
-pub(crate) fn limit_page_reclaim() {
+fn limit_page_reclaim() {
     mimalloc::option_set(mimalloc::sys::mi_option_page_max_reclaim, RECLAIMED_PAGES_MAX);
 }
 

@@ -16,6 +16,8 @@ const VALUE_BLOCK_BYTES: usize = 4 << 10;
 const INDEX_RESTART_ENTRIES: i32 = 8;
 /// Bits a key of the whole-key Bloom filters: about 1 % false positives, so that "no such key" costs no block.
 const BLOOM_BITS: f64 = 10.0;
+/// The size of the filter of a memtable of `latest`, as a part of the memtable. It spares the put of a new key one of two searches.
+const MEMTABLE_FILTER_RATIO: f64 = 0.01;
 /// Info logs kept in the folder, files.
 const INFO_LOGS_MAX: usize = 4;
 /// Allocated ahead for the manifest. RocksDB's 4 MiB would take all that a start has on a full disk (`disk::ballast`).
@@ -109,6 +111,10 @@ pub(super) fn family_options(family: Family, cache: &Cache, config: &Config) -> 
         config.memtable_bytes.min(8 << 20)
     });
     options.set_max_write_buffer_number(3);
+    if family == Family::Latest {
+        options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
+        options.set_memtable_whole_key_filtering(true);
+    }
     if CHURNING.contains(&family) {
         options.add_compact_on_deletion_collector_factory(2 * WASTE_MAX, WASTE_MAX, 0.0);
     }
