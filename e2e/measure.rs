@@ -68,7 +68,7 @@ async fn a_short_run_has_sane_figures_of_an_apiserver_and_leaves_none_behind() -
 async fn every_step_of_every_scenario_has_figures_at_a_tiny_scale() -> anyhow::Result<()> {
     assert_figures(&["aged", "delay", "queue", "expiry", "cold", "pods-mix", "archive-put", "archive-restore"]).await?;
     // Apart from those, since an election makes a sample of `mass` invalid.
-    assert_figures(&["upkeep", "updated", "big", "cost", "stored-pods", "mass"]).await
+    assert_figures(&["upkeep", "updated", "big", "cost", "wide", "file", "stored-pods", "mass"]).await
 }
 
 /// Runs the scenarios at the same time.

@@ -12,6 +12,7 @@ use tonic::Status;
 
 use crate::Error;
 use crate::latency::Latencies;
+use crate::meter::{Meter, Work};
 use crate::sample::{Figure, Sample};
 use crate::target::Running;
 
@@ -81,6 +82,7 @@ pub(crate) struct Seen {
     seconds: f64,
     cpu_seconds: Option<f64>,
     syncs: Option<f64>,
+    work: Vec<Work>,
 }
 
 impl Seen {
@@ -118,6 +120,7 @@ impl Seen {
             operations: self.operations(),
             errors: self.counted.errors,
             first_error: self.counted.first_error.clone(),
+            work: self.work.clone(),
             ..Sample::default()
         };
         sample
@@ -169,13 +172,11 @@ pub(crate) async fn drive_all<C: Client>(target: &Running, clients: Vec<C>) -> R
 
 /// Runs the clients against `target`, and measures it meanwhile.
 pub(crate) async fn drive<C: Client>(target: &Running, clients: Vec<C>, window: Window) -> Result<Seen, Error> {
-    let begun = Instant::now();
-    let from = begun + window.warm;
-    let until = from + window.length;
-    let mut tasks = JoinSet::new();
-    for client in clients {
-        tasks.spawn_boxed(one(client, from, until));
+    if let Some(meter) = &target.meter {
+        return drive_metered(target, meter, clients, window.length).await;
     }
+    let from = Instant::now() + window.warm;
+    let tasks = start(clients, from, window.length);
     sleep_until(from).await;
     let early = (Instant::now(), target.cpu_seconds()?);
     // Syncs belong to a little more than the window, so that the page is not made within it.
@@ -183,16 +184,46 @@ pub(crate) async fn drive<C: Client>(target: &Running, clients: Vec<C>, window: 
     let counting = Instant::now();
     // On a busy machine the page can take the whole window, and leave no CPU time to measure after it.
     let (cpu_from, cpu) = if counting > from + window.length / 2 { early } else { (counting, cpu) };
-    let mut counted = Counted::default();
-    while let Some(done) = tasks.join_next().await {
-        counted.add(done.expect("a client does not panic"));
-    }
+    let counted = finish(tasks).await;
     let cpu_seconds = target.cpu_seconds()?.zip(cpu).map(|(after, before)| after - before);
     let seconds = from.elapsed().as_secs_f64();
     // What it cost before it was read is a part of the window; it is stretched to the whole.
     let [stretch, cpu_stretch] = [counting, cpu_from].map(|at| seconds / at.elapsed().as_secs_f64().max(1e-9));
     let syncs = target.syncs().await.zip(syncs).map(|(after, before)| (after - before) * stretch);
-    Ok(Seen { counted, seconds, cpu_seconds: cpu_seconds.map(|cpu| cpu * cpu_stretch), syncs })
+    Ok(Seen { counted, seconds, cpu_seconds: cpu_seconds.map(|cpu| cpu * cpu_stretch), syncs, work: Vec::new() })
+}
+
+/// Counts every operation, and nothing else, between two switches of the meter.
+async fn drive_metered<C: Client>(
+    target: &Running,
+    meter: &Meter,
+    clients: Vec<C>,
+    length: Duration,
+) -> Result<Seen, Error> {
+    let (pids, syncs) = (target.pids_in_order()?, target.syncs().await);
+    meter.start(&pids).await?;
+    let from = Instant::now();
+    let counted = finish(start(clients, from, length)).await;
+    let seconds = from.elapsed().as_secs_f64();
+    let work = meter.stop(&pids).await?;
+    let syncs = target.syncs().await.zip(syncs).map(|(after, before)| after - before);
+    Ok(Seen { counted, seconds, cpu_seconds: None, syncs, work })
+}
+
+fn start<C: Client>(clients: Vec<C>, from: Instant, length: Duration) -> JoinSet<Counted> {
+    let mut tasks = JoinSet::new();
+    for client in clients {
+        tasks.spawn_boxed(one(client, from, from + length));
+    }
+    tasks
+}
+
+async fn finish(mut tasks: JoinSet<Counted>) -> Counted {
+    let mut counted = Counted::default();
+    while let Some(done) = tasks.join_next().await {
+        counted.add(done.expect("a client does not panic"));
+    }
+    counted
 }
 
 async fn one(mut client: impl Client, from: Instant, until: Instant) -> Counted {

@@ -4,7 +4,7 @@
 //! failed, 4 a target is not there. An aim that is missed is a result and not a failure.
 
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use fairlead_errors::chain;
 use fairlead_store_cli::chaos::cache;
 use fairlead_store_cli::chaos::play::until_interrupted;
 
-use crate::Error;
 use crate::aim::AIMS;
 use crate::report::{Report, text};
 use crate::run::{self, Options};
 use crate::target::Target;
 use crate::workload::{self, Settings};
+use crate::{Error, meter};
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
@@ -65,6 +65,10 @@ pub struct Flags {
     /// Write the table as Markdown to this file.
     #[arg(long, value_name = "FILE")]
     markdown: Option<PathBuf>,
+    /// Instead of timing the workloads, count each member's instructions, system calls and task polls for one operation. It needs
+    /// valgrind, and leaves callgrind's profiles in this directory.
+    #[arg(long, value_name = "DIRECTORY", requires = "only", conflicts_with_all = ["json", "markdown", "repetitions"])]
+    meter: Option<PathBuf>,
     /// List the workloads and their performance targets, and exit.
     #[arg(long)]
     list: bool,
@@ -108,6 +112,9 @@ fn measure(args: &Flags) -> Result<u8, Failure> {
             keys: args.keys.unwrap_or((keys as f64 * args.scale.unwrap_or(1.0)).round() as u64),
         },
     };
+    if let Some(dumps) = &args.meter {
+        return until_interrupted(count_work(&options, dumps))?.unwrap_or(Ok(INTERRUPTED));
+    }
     let names: Vec<_> = options.targets.iter().map(|target| target.name().to_owned()).collect();
     let work = run::run(&options, |measured| {
         let shown = writeln!(io::stdout().lock(), "{}", text::workload(measured, &names));
@@ -117,6 +124,24 @@ fn measure(args: &Flags) -> Result<u8, Failure> {
     });
     let Some(report) = until_interrupted(work)? else { return Ok(INTERRUPTED) };
     finish(args, &report?)
+}
+
+/// The meter knows tokio's tasks, so it leaves other programs than ours out.
+async fn count_work(options: &Options, dumps: &Path) -> Result<u8, Failure> {
+    let is_ours = |target: &&Target| matches!(target, Target::Program(candidate) if candidate.is_ours());
+    let targets: Vec<_> = options.targets.iter().filter(is_ours).collect();
+    if targets.is_empty() {
+        return Err(Error::Unable("--meter needs a program of Fairlead's store as a target".to_owned()).into());
+    }
+    std::fs::create_dir_all(dumps).map_err(|error| format!("create {}: {error}", dumps.display()))?;
+    let dumps = std::path::absolute(dumps)?;
+    for workload in &options.workloads {
+        for target in &targets {
+            let table = meter::run(target, workload, &options.settings, &dumps).await?;
+            writeln!(io::stdout().lock(), "{table}")?;
+        }
+    }
+    Ok(0)
 }
 
 fn finish(args: &Flags, report: &Report) -> Result<u8, Failure> {

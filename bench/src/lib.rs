@@ -21,6 +21,7 @@ mod error;
 pub mod kube;
 pub mod large;
 pub mod latency;
+pub mod meter;
 mod pages;
 mod pods;
 pub mod report;

@@ -89,6 +89,9 @@ pub struct Sample {
     pub first_error: Option<String>,
     /// Events that a watcher should have seen and has not.
     pub missing: u64,
+    /// What each member has done for all operations, the leader first; empty without `--meter`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub work: Vec<crate::meter::Work>,
     /// Why the figures prove nothing, if so.
     pub invalid: Option<String>,
 }

@@ -16,6 +16,7 @@ use fairlead_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use crate::Error;
 use crate::connect::channel;
 use crate::kube::{self, Serving};
+use crate::meter::Meter;
 
 /// Counts the syncs of the log, in etcd's metrics and in ours.
 const SYNCS: &str = "etcd_disk_wal_fsync_duration_seconds";
@@ -81,11 +82,15 @@ impl Target {
                 Ok(Running::of(cluster))
             }
             Target::Running { endpoints, pids, .. } => {
-                Ok(Running { endpoints: endpoints.clone(), members: Members::Theirs(pids.clone()) })
+                Ok(Running { endpoints: endpoints.clone(), members: Members::Theirs(pids.clone()), meter: None })
             }
             Target::Apiserver(program) => {
                 let serving = Serving::start(program, members).await?;
-                Ok(Running { endpoints: vec![serving.url()], members: Members::Apiserver(Box::new(serving)) })
+                Ok(Running {
+                    endpoints: vec![serving.url()],
+                    members: Members::Apiserver(Box::new(serving)),
+                    meter: None,
+                })
             }
         }
     }
@@ -128,12 +133,14 @@ pub(crate) struct Running {
     /// Their client URLs; the leader's first once they are [`arrange`](Running::arrange)d.
     pub(crate) endpoints: Vec<String>,
     members: Members,
+    /// Set while the members' work is to be counted.
+    pub(crate) meter: Option<Meter>,
 }
 
 impl Running {
     /// The members of a cluster that was started for the run.
     pub(crate) fn of(cluster: Cluster) -> Running {
-        Running { endpoints: cluster.client_urls(), members: Members::Ours(Box::new(cluster)) }
+        Running { endpoints: cluster.client_urls(), members: Members::Ours(Box::new(cluster)), meter: None }
     }
 
     /// Puts the leader's URL first: a lone client asks the same member of every target.
@@ -162,7 +169,7 @@ impl Running {
     pub(crate) fn without(&self, member: &Member) -> Running {
         let endpoints = self.endpoints.iter().filter(|url| **url != member.client_url()).cloned().collect();
         let pids = self.pids().into_iter().filter(|pid| Some(*pid) != member.pid()).collect();
-        Running { endpoints, members: Members::Theirs(pids) }
+        Running { endpoints, members: Members::Theirs(pids), meter: None }
     }
 
     /// Their processes now.
@@ -172,6 +179,13 @@ impl Running {
             Members::Theirs(pids) => pids.clone(),
             Members::Apiserver(serving) => serving.pid().into_iter().collect(),
         }
+    }
+
+    /// The processes of members that were started for the run, in the order of the endpoints.
+    pub(crate) fn pids_in_order(&self) -> Result<Vec<u32>, Error> {
+        let members = self.cluster()?.members();
+        let pid = |url: &String| members.iter().find(|member| member.client_url() == *url)?.pid();
+        Ok(self.endpoints.iter().filter_map(pid).collect())
     }
 
     /// The cluster, where it has been started for the run.

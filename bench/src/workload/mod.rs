@@ -203,11 +203,24 @@ pub const ALL: &[Workload] = &[
     step("big-compact", "", Scenario::Big, "the first physical compaction of 500,000 live keys of 4 kB"),
     step("big-delete-half", "", Scenario::Big, "one request deletes half of those keys"),
     step("cost-count-restart", "", Scenario::Cost, "the first count of 80,000 keys after a restart"),
+    step("cost-start-count", "", Scenario::Cost, "that restart and that count together"),
     step("cost-revoke-restart", "", Scenario::Cost, "revoking a lease of 80,000 keys of 800 B after a restart"),
     step("cost-count-old", "", Scenario::Cost, "a count at the revision before a tenth of the keys was replaced"),
     step("cost-hash-kv", "", Scenario::Cost, "HashKV of 80,000 keys of 800 B and as many of 3 kB"),
     step("cost-compact-live", "", Scenario::Cost, "a physical compaction of 80,000 live values of 3 kB"),
     step("cost-delete-compacted", "", Scenario::Cost, "deleting 80,000 compacted values of 800 B"),
+    step("wide-count", "request", Scenario::Wide, "a count of 100 keys"),
+    step("wide-txn-counts", "request", Scenario::Wide, "a Txn of 128 counts of 100 keys"),
+    step("wide-txn-put-count", "request", Scenario::Wide, "a Txn of a put and a count of 10,000 keys"),
+    step("wide-lease-keys-few", "request", Scenario::Wide, "TimeToLive with 10 keys"),
+    step("wide-lease-keys-many", "request", Scenario::Wide, "TimeToLive with 1,000 keys"),
+    step("wide-resume-few", "watch", Scenario::Wide, "100 watches of one key resume on one stream"),
+    step("wide-resume-many", "watch", Scenario::Wide, "the same with 1,000"),
+    step("wide-progress", "request", Scenario::Wide, "a put and a progress request beside 10,000 watches"),
+    step("file-status-small", "", Scenario::File, "snapshot status of 100 keys of 1 KiB"),
+    step("file-restore-small", "", Scenario::File, "snapshot restore of that file"),
+    step("file-status-large", "", Scenario::File, "snapshot status of 50,000 keys of 1 KiB"),
+    step("file-restore-large", "", Scenario::File, "snapshot restore of that file"),
     step(
         "stored-pods-create",
         "txn",
@@ -294,6 +307,12 @@ impl Workload {
     /// The scenario of which it is a step.
     pub(crate) fn scenario(&self) -> Option<Scenario> {
         if let How::Step(scenario) = self.how { Some(scenario) } else { None }
+    }
+
+    /// Whether it is one closed loop of like operations, whose work the meter can count.
+    pub(crate) fn is_closed_loop(&self) -> bool {
+        let is_at_follower = matches!(self.how, How::PutAtFollower | How::GetAtFollower);
+        is_at_follower || matches!(self.how, How::Put { .. } | How::Get { .. } | How::Txn { .. } | How::Range { .. })
     }
 
     /// Whether it starts members of its own.

@@ -176,6 +176,7 @@ def upkeep(it):
     it.table(*columns("etcd"))
     for workload, label in [
         ("cost-count-restart", f"the first count of {n(80_000)} keys after a restart"),
+        ("cost-start-count", "that restart and that count together"),
         ("cost-count-old", f"a count of {n(80_000)} keys at an old revision"),
         ("cost-hash-kv", f"HashKV of {n(160_000)} keys"),
         ("cost-compact-live", f"a compaction of {n(80_000)} live values of 3 kB"),
@@ -183,6 +184,20 @@ def upkeep(it):
         ("cost-revoke-restart", f"revoking a lease of {n(80_000)} keys after a restart"),
     ]:
         it.compare("upkeep", workload, "cpu", f"CPU time for {label}", millis)
+    for workload, label in [
+        ("wide-count", "a count of 100 keys"),
+        ("wide-txn-counts", "a Txn of 128 such counts"),
+        ("wide-txn-put-count", "a Txn of a put and a count of 10,000 keys"),
+        ("wide-lease-keys-few", "TimeToLive with 10 keys"),
+        ("wide-lease-keys-many", "TimeToLive with 1,000 keys"),
+        ("wide-resume-few", "each of 100 watches that resume on one stream"),
+        ("wide-resume-many", "each of 1,000 watches that resume on one stream"),
+        ("wide-progress", "a put and a progress request beside 10,000 watches"),
+    ]:
+        it.compare("wide", workload, "cpu", f"CPU time for {label}", unit(" µs"))
+    for command in "status", "restore":
+        for size, keys in ("small", "100"), ("large", "50,000"):
+            it.compare("wide", f"file-{command}-{size}", "p50", f"`snapshot {command}` of {keys} keys", millis)
     pods = scaled(it, "stored-pods")(100_000)
     for workload, name, label, show in [
         ("stored-pods-disk", "disk", f"the state on disk after a compaction, per live byte of {pods} pods", number),

@@ -45,6 +45,7 @@ TABLE = [
     ),
     ("footprint", 5, f"{STORES} --only footprint,written,restart-one", "--repetitions 1 --scale 0.5", TINY),
     ("upkeep", 4.5, f"{STORES} --only upkeep,cost", "--repetitions 1 --seconds 3 --scale 1", TINY),
+    ("wide", 1.5, f"{STORES} --only wide,file", "--repetitions 3 --seconds 1 --scale 1", TINY),
     ("bulk", 3.5, f"{STORES} --only updated,big,mass", "--repetitions 1 --seconds 3 --scale 0.25", TINY),
     ("stored-pods", 1.4, f"{STORES} --only stored-pods", "--repetitions 1 --seconds 2 --scale 0.25", TINY),
     ("aged", 4.5, f"{STORES} --only aged,delay,queue,expiry,cold", "--repetitions 1 --seconds 3 --scale 0.5", TINY),

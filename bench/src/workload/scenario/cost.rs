@@ -39,12 +39,15 @@ pub(super) async fn run(running: &Running, steps: &mut Steps) -> Result<(), Erro
     drop(kv);
     let member = &running.cluster()?.members()[0];
     member.terminate(STOP_WITHIN).await?;
+    let started = Instant::now();
     member.start().await?;
 
     let (mut kv, mut leases) = (patient_client(running).await?, LeaseClient::new(patient_channel(url).await?));
     let before_churn = revision(&mut kv).await?;
     let count = pb::RangeRequest { count_only: true, ..whole("small") };
     steps.record("cost-count-restart", with_cpu(running, Box::pin(once(&mut kv, count.clone(), keys))).await);
+    let since_start = Cpu::default().elapsed(running)?.as_secs_f64() * 1e3;
+    steps.record("cost-start-count", Ok(time(started.elapsed()).with(Figure::Cpu, since_start)));
     let revoke = async {
         let begun = Instant::now();
         leases.lease_revoke(pb::LeaseRevokeRequest { id: LEASE }).await.map_err(Error::request("revoke a lease"))?;

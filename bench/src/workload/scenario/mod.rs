@@ -12,6 +12,7 @@ mod cold;
 mod cost;
 mod delayed;
 mod expiry;
+mod file;
 mod mass;
 mod pods;
 mod queue;
@@ -22,6 +23,7 @@ mod stored_pods;
 mod updated;
 mod upkeep;
 mod usage;
+mod wide;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -70,6 +72,8 @@ pub(crate) enum Scenario {
     Updated,
     Big,
     Cost,
+    Wide,
+    File,
     StoredPods,
     Mass(Removal),
 }
@@ -130,6 +134,8 @@ impl Scenario {
             Scenario::Updated => updated::run(&running, steps).await,
             Scenario::Big => big::run(&running, steps).await,
             Scenario::Cost => cost::run(&running, steps).await,
+            Scenario::Wide => wide::run(&running, steps).await,
+            Scenario::File => file::run(&running, steps, candidate).await,
             Scenario::StoredPods => stored_pods::run(&running, steps).await,
             Scenario::Mass(removal) => mass::run(&mut running, steps, removal, candidate.is_ours()).await,
             Scenario::ArchivePuts | Scenario::ArchiveRestore => unreachable!("they start their own members"),

@@ -16,7 +16,8 @@ const TICKS_ERROR: Duration = Duration::from_millis(20);
 /// Members are quiet when each has used less than a tenth of a core for this long.
 const QUIET_WINDOW: Duration = Duration::from_millis(250);
 
-/// CPU time of the members so far.
+/// CPU time of the members so far. The default is that of their start.
+#[derive(Default)]
 pub(super) struct Cpu {
     /// Exact, but a thread that exits takes its time with it.
     threads: BTreeMap<PathBuf, Duration>,

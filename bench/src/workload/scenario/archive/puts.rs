@@ -70,6 +70,7 @@ fn mean(one: Sample, other: Sample) -> Sample {
         errors: one.errors + other.errors,
         first_error: one.first_error.or(other.first_error),
         missing: one.missing + other.missing,
+        work: Vec::new(),
         invalid: one.invalid.or(other.invalid),
     }
 }
