@@ -32,7 +32,7 @@ impl Flow {
     /// Its figures. Reading is in threads that are busy with its ranges.
     #[must_use]
     pub fn cells(&self) -> [String; 9] {
-        let Counts { reads, sent_bytes, read_micros, writes, written_bytes, refused, events } = self.recent;
+        let Counts { reads, sent_bytes, writes, written_bytes, refused, events, .. } = self.recent;
         let rate = |count: u64| count as f64 / SCALED_SECONDS;
         let number = |count: u64| format!("{:.*}", usize::from((1..1000).contains(&count)), rate(count));
         [
@@ -42,16 +42,21 @@ impl Flow {
             number(events),
             bytes(rate(sent_bytes)),
             bytes(rate(written_bytes)),
-            format!("{:.2}", rate(read_micros) / 1e6),
+            format!("{:.2}", self.read_threads()),
             self.watchers.to_string(),
             bytes(self.total.written_bytes as f64),
         ]
+    }
+
+    fn read_threads(&self) -> f64 {
+        self.recent.read_micros as f64 / SCALED_SECONDS / 1e6
     }
 
     fn size(&self, order: Order) -> u64 {
         match order {
             Order::Load => self.recent.load(),
             Order::Written => self.total.written_bytes,
+            Order::Refused => self.recent.refused,
         }
     }
 }
@@ -63,6 +68,8 @@ pub enum Order {
     Load,
     /// The bytes that it has written since the members started.
     Written,
+    /// Its writes that were refused in the last seconds.
+    Refused,
 }
 
 /// A cluster's flows.
@@ -99,6 +106,15 @@ impl Flows {
         let mut flows: Vec<_> = self.0.values().collect();
         flows.sort_by_key(|flow| Reverse((flow.size(order), flow.size(Order::Written), flow.watchers)));
         flows
+    }
+
+    /// Names the flow whose ranges keep most threads busy, if that is at least one.
+    #[must_use]
+    pub fn name_heavy_reader(&self) -> Option<String> {
+        let flow =
+            self.0.values().max_by_key(|flow| flow.recent.read_micros).filter(|flow| flow.read_threads() >= 1.0)?;
+        let (prefix, threads) = (prefix_name(&flow.prefix), flow.read_threads());
+        Some(format!("the ranges of {} under {prefix} keep {threads:.1} threads busy", flow.client))
     }
 
     /// Names the largest flow with its share, such as `10.0.0.7 under /registry/events/ (93 %)`.
@@ -138,5 +154,12 @@ mod tests {
         assert_eq!([&cells[1], &cells[7], &cells[8]], ["30", "2", "2.0 KiB"]);
         assert_eq!(flows.largest(Order::Load)[1].cells()[1], "0.2");
         assert_eq!(flows.name_largest(Order::Written).unwrap(), "large  under /a/ (75 %)");
+        assert_eq!((flows.name_largest(Order::Refused), flows.name_heavy_reader()), (None, None));
+
+        let mut other = member(10.0, &[("sorter", 0, 0)]);
+        other.flows[0].recent = Some(Counts { read_micros: 13_000_000, refused: 1, ..Counts::default() });
+        flows.add(other);
+        assert_eq!(flows.name_largest(Order::Refused).unwrap(), "sorter under /a/ (100 %)");
+        assert_eq!(flows.name_heavy_reader().unwrap(), "the ranges of sorter under /a/ keep 1.3 threads busy");
     }
 }

@@ -12,7 +12,8 @@ pub(super) async fn describe(survey: &Survey, connection: &Connection) -> Option
     let Gathered { flows, missing, .. } = gather(survey, connection).await;
     let busiest = flows.name_largest(Order::Load).map(|flow| format!("the busiest is {flow}"));
     let writer = flows.name_largest(Order::Written).map(|flow| format!("most was written by {flow}"));
-    let mut parts: Vec<_> = busiest.into_iter().chain(writer).collect();
+    let refused = flows.name_largest(Order::Refused).map(|flow| format!("most refusals go to {flow}"));
+    let mut parts: Vec<_> = [refused, flows.name_heavy_reader().or(busiest), writer].into_iter().flatten().collect();
     if parts.is_empty() {
         return None;
     }

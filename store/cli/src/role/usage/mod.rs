@@ -3,6 +3,7 @@
 pub(crate) mod du;
 pub(crate) mod top;
 
+use fairlead_store::state::quota::ABOVE_QUOTA;
 use fairlead_store_usage::Flows;
 use futures::future::join_all;
 
@@ -58,6 +59,11 @@ fn size_and_quota(survey: &Survey) -> String {
     let size = fairlead_store_usage::bytes(status.db_size_in_use as f64);
     match status.db_size_quota {
         ..=0 => size,
-        quota => format!("{size} of its quota of {}", fairlead_store_usage::bytes(quota as f64)),
+        quota => {
+            // The size leaves the leases out, as etcd's does.
+            let has_leases = status.db_size_in_use < quota && status.errors.iter().any(|error| error == ABOVE_QUOTA);
+            let leases = if has_leases { ", and leases take the rest" } else { "" };
+            format!("{size} of its quota of {}{leases}", fairlead_store_usage::bytes(quota as f64))
+        }
     }
 }
