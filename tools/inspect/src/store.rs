@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fairlead_errors::chain;
 use fairlead_explain::why::{Report, Verdict};
-use fairlead_store_health::{Health, Quorum};
+use fairlead_store_health::{Health, Quorum, Refusal};
 
 use crate::Session;
 
@@ -14,6 +14,8 @@ use crate::Session;
 const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 /// In the response of `etcd-alarms`, it precedes the errors of a member's status, each on its own line.
 const ERRORS_FOLLOW: &str = "the store reports:\n";
+/// In the message of a write that was refused for lack of space.
+const NO_SPACE: &str = "database space exceeded";
 
 enum Check {
     Passed,
@@ -68,14 +70,29 @@ pub fn report(health: &Health) -> Option<Report> {
     Some(report.sanitized())
 }
 
-/// A failing store comes before any other cause, since no status is current and no fix can be applied.
+/// How sure it is that a failing store is the cause of what `report` describes. `None` if it cannot be.
+fn blame(report: &Report, health: &Health) -> Option<Verdict> {
+    let refuses_only_some = matches!(health, Health::Refusing(all) if all.iter().all(|it| *it == Refusal::AboveQuota));
+    let shows_refusal = report.evidence.iter().chain([&report.summary]).any(|line| line.contains(NO_SPACE));
+    match report.verdict {
+        // Reads that have all succeeded show that the store was only slow.
+        _ if matches!(health, Health::NoQuorum(_)) && report.notes.is_empty() => None,
+        _ if !refuses_only_some || shows_refusal || report.is_survey => Some(Verdict::Problem),
+        Verdict::Progressing | Verdict::Symptom | Verdict::Unknown => Some(Verdict::Suspect),
+        Verdict::Problem | Verdict::Suspect | Verdict::Gone | Verdict::Healthy | Verdict::Unchecked => None,
+    }
+}
+
+/// A store that refuses all writes comes before any other cause, since no status is current and no fix can be applied. One that
+/// refuses only its largest writers does not displace an object's own cause or its health.
 pub fn qualify(mut report: Report, health: &Health) -> Report {
-    // Reads that have all succeeded show that the store was only slow.
-    let is_refuted = matches!(health, Health::NoQuorum(_)) && report.notes.is_empty();
-    if let Some(mut store) = self::report(health).filter(|_| !is_refuted) {
+    if let (Some(mut store), Some(verdict)) = (self::report(health), blame(&report, health)) {
         store.evidence.push(format!("by the last statuses that were stored, {}", report.summary));
-        (store.findings, store.notes) = (report.findings, report.notes);
+        (store.verdict, store.findings, store.notes) = (verdict, report.findings, report.notes);
         return store;
+    }
+    if let (Health::Refusing(_), Some(remedy)) = (health, health.remedy()) {
+        report.remarks.push(format!("the store refuses some writes: {}. See {}.", health.cause(), remedy.runbook));
     }
     if let (Health::Unchecked(reason), Verdict::Healthy) = (health, report.verdict) {
         let reason = fairlead_explain::text::printable(reason);
@@ -87,6 +104,27 @@ pub fn qualify(mut report: Report, health: &Health) -> Report {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_store_above_its_quota_is_blamed_only_if_it_can_be_the_cause() {
+        let of =
+            |errors: &[&str], report| qualify(report, &Health::of(Quorum::Present, Ok(errors.to_vec()), &|_| None));
+        let own = |verdict| Report::new(verdict, "Own", "its state".to_owned());
+        let refused = Report { evidence: vec![format!("FailedCreate: mvcc: {NO_SPACE}")], ..own(Verdict::Symptom) };
+        let above = "fairlead: the quota is reached, and the largest writers are refused";
+        for (report, verdict, reason) in [
+            (own(Verdict::Healthy), Verdict::Healthy, "Own"),
+            (own(Verdict::Problem), Verdict::Problem, "Own"),
+            (own(Verdict::Progressing), Verdict::Suspect, "StoreRefusesWrites"),
+            (refused, Verdict::Problem, "StoreRefusesWrites"),
+            (Report { is_survey: true, ..own(Verdict::Healthy) }, Verdict::Problem, "StoreRefusesWrites"),
+        ] {
+            let report = of(&[above], report);
+            assert_eq!((report.verdict, report.reason.as_str()), (verdict, reason));
+            assert!(report.remarks[0].contains("slow-or-full.md"), "{report}");
+        }
+        assert_eq!(of(&[above, "alarm:NOSPACE"], own(Verdict::Problem)).reason, "StoreRefusesWrites");
+    }
 
     #[test]
     fn no_object_is_healthy_while_the_store_refuses_writes() {

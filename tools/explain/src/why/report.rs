@@ -86,6 +86,9 @@ pub struct Report {
     pub remarks: Vec<String>,
     /// For a namespace or cluster, the worst first.
     pub findings: Vec<Finding>,
+    /// Whether it is about a whole namespace or cluster.
+    #[serde(skip)]
+    pub is_survey: bool,
 }
 
 impl Report {
@@ -103,6 +106,7 @@ impl Report {
             remedies,
             remarks,
             findings,
+            is_survey: false,
         }
     }
 

@@ -104,6 +104,7 @@ impl Survey {
             report: (*report).clone(),
         };
         report.findings = unwell.iter().map(finding).collect();
+        report.is_survey = true;
         report.notes = self.notes.iter().cloned().collect();
         report.remarks.push("not checked: custom resources, RBAC, and the logs and configuration of Ready pods".into());
         Ok(report.sanitized())
