@@ -10,6 +10,7 @@ mod failover;
 mod failpoints;
 mod harness;
 mod metrics;
+mod neighbours;
 mod power;
 mod raft;
 mod rust_client;

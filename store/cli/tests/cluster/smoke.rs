@@ -138,11 +138,11 @@ async fn a_forwarded_put_is_applied_once_behind_a_rejecting_firewall() -> anyhow
     Ok(())
 }
 
-fn candidate(cache: &Path) -> anyhow::Result<Candidate> {
+pub(super) fn candidate(cache: &Path) -> anyhow::Result<Candidate> {
     Ok(Candidate::find(&format!("fairlead={}", crate::settings::ours().program().display()), cache)?)
 }
 
-fn options(name: &str, folder: &Path) -> Options {
+pub(super) fn options(name: &str, folder: &Path) -> Options {
     Options {
         history: folder.join(format!("{name}.jsonl")),
         ledgers: folder.join("ledgers"),

@@ -57,6 +57,7 @@ async fn a_full_store_keeps_its_leaders_through_a_restart_and_the_commands_name_
     assert!(top.lines().nth(2).unwrap().ends_with("127.0.0.1  /registry/events/"), "{top}");
     let du = tool("du", 0, "of its quota of 7.6 MiB").await;
     assert!(du.lines().nth(1).unwrap().ends_with(" MiB  /registry/events/"), "{du}");
+    assert!(line_with(&du, "  (leases)").trim_start().starts_with("192 B         3 "), "{du}");
     tool("du /registry/events/", 0, "/registry/events/noisy/").await;
     let doctor = tool("doctor", 1, "docs/runbooks/slow-or-full.md").await;
     assert!(line_with(&doctor, " clients ").contains("written by 127.0.0.1 under /registry/events/"), "{doctor}");
