@@ -9,7 +9,8 @@
 //!   could explain. That refuses new keys under large prefixes, and never under small ones.
 //!
 //! Growth and updates have separate accounts, because Kubernetes updates a pod to delete it. Tombstones are not counted, or the
-//! clean-up would use up the reserve. For the same reason, a delete refunds as many bytes of updates as its key had. Grants leave no row, so each member charges those that it has admitted to their clients.
+//! clean-up would use up the reserve. For the same reason, a delete refunds as many bytes of updates as its key had.
+//! Grants leave no row, so each member charges those that it has admitted to their clients.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
@@ -32,8 +33,24 @@ const SIZED_KEYS_MAX: usize = 100_000;
 /// The sizes of so many prefixes are remembered, for so long.
 const SIZES_MAX: usize = 1024;
 const SIZES_VALID_FOR: Duration = Duration::from_secs(2);
-/// All growth together may take so many times what is left. The last eighth of the reserve is for updates.
-const ALL_GROWTH_SHARE: i64 = 7;
+
+// Each share is how many times what is left of the reserve may have been taken. `docs/design/sharing.md` has them in a table.
+/// The growth under one first segment. It is above 3, at which two runaways stop, such as pods and the Events about them.
+const SEGMENT_GROWTH_SHARE: i64 = 5;
+/// The updates under one first segment, which has the runaway's neighbours too.
+const SEGMENT_UPDATE_SHARE: i64 = 255;
+/// All growth together. The rest is for updates.
+const ALL_GROWTH_SHARE: i64 = 11;
+/// Beyond these shares of all growth, large prefixes get no more enlarging updates, and no steady ones: both can add to a value
+/// a little at a time.
+const LARGE_ENLARGING_SHARE: i64 = 3;
+const LARGE_STEADY_SHARE: i64 = 63;
+/// Enlarging updates get only this part of their prefix's share, so that those which begin a deletion still find room.
+const ENLARGING_PART: i64 = 4;
+/// A client's grants get this part of what is left. Each member counts them for itself, and anew after a restart.
+const GRANTS_PART: i64 = 8;
+/// An update is steady if it adds no more than this, as the mark of a deletion does.
+const STEADY_BYTES_MAX: i64 = 64;
 
 impl Quota {
     /// The bytes that a state of `size` may still grow by, the reserve included.
@@ -77,9 +94,9 @@ impl Use {
     }
 
     /// The scopes that a write of `key` is charged to, each with how many times what is left it may take. The first segment
-    /// stops a runaway that uses many prefixes. Its share of updates is large, since it also has the runaway's neighbours.
+    /// stops a runaway that uses many prefixes.
     fn shares(self, key: &[u8]) -> [(Scope<&[u8]>, i64); 2] {
-        let segment_share = if self == Use::Growth { 3 } else { 255 };
+        let segment_share = if self == Use::Growth { SEGMENT_GROWTH_SHARE } else { SEGMENT_UPDATE_SHARE };
         [(Scope::Segment(flow::first_segment(key)), segment_share), (Scope::Prefix(flow::prefix(key)), 1)]
     }
 }
@@ -254,18 +271,23 @@ impl Charges {
         let left = headroom - claim.cost;
         let may_grow = growth <= ALL_GROWTH_SHARE * left;
         if claim.puts.is_empty() {
-            if !may_grow || granted > left {
+            if !may_grow || granted > left / GRANTS_PART {
                 return Ok(Verdict::Refuse);
             }
             grants.add(&claim.client, LEASE_BYTES);
         }
         for put in &claim.puts {
-            let used = Use::of(length(&put.key) + length(&put.value), view.live_row_bytes(&put.key)?);
+            let (bytes, replaced) = (length(&put.key) + length(&put.value), view.live_row_bytes(&put.key)?);
+            let used = Use::of(bytes, replaced);
+            let (room, large_share) = match used {
+                Use::Growth => (left, None),
+                Use::Update if bytes <= replaced + STEADY_BYTES_MAX => (left, Some(LARGE_STEADY_SHARE)),
+                Use::Update => (left / ENLARGING_PART, Some(LARGE_ENLARGING_SHARE)),
+            };
+            let spares_large = large_share.is_some_and(|share| growth <= share * left);
             for (scope, share) in used.shares(&put.key) {
-                let allowed = share * left - rows.taken(used, scope);
-                // Updates can grow a value a little at a time, so the last eighth is not for those of large prefixes.
-                let is_large =
-                    (used == Use::Growth || !may_grow) && compacted > allowed && compacted_of(scope)? > allowed;
+                let allowed = share * room - rows.taken(used, scope);
+                let is_large = !spares_large && compacted > allowed && compacted_of(scope)? > allowed;
                 if allowed < 0 || is_large || (used == Use::Growth && !may_grow) {
                     return Ok(Verdict::Refuse);
                 }

@@ -193,19 +193,25 @@ fn all_keys_of_a_runaway_can_be_updated_and_then_deleted_without_a_compaction() 
 
 #[test]
 fn values_that_grow_a_little_at_a_time_leave_room_for_a_lease() {
+    for (step_bytes, taken_max) in [(800, RESERVE / 16 * 15), (60, RESERVE / 100 * 99)] {
+        grow_in_steps(step_bytes, taken_max);
+    }
+}
+
+fn grow_in_steps(step_bytes: usize, taken_max: i64) {
     let mut member = Member::new();
     member.put(LEASE, 300);
     let mut sizes = [5_000; 190];
     (0..190).for_each(|n| assert_eq!(member.put(&RUNAWAYS[0].0(n), 5_000), Verdict::Admit));
     let mut next = 0;
-    for _ in 0..150 {
-        while member.put(&RUNAWAYS[0].0(next), sizes[next as usize] + 800) == Verdict::Admit {
-            sizes[next as usize] += 800;
+    for _ in 0..400 {
+        while member.put(&RUNAWAYS[0].0(next), sizes[next as usize] + step_bytes) == Verdict::Admit {
+            sizes[next as usize] += step_bytes;
             next = (next + 1) % 190;
         }
         member.compact();
     }
-    assert!(member.size() > QUOTA + RESERVE / 2 && member.size() < QUOTA + RESERVE / 16 * 15, "{}", member.size());
+    assert!(member.size() > QUOTA + RESERVE / 2 && member.size() < QUOTA + taken_max, "{}", member.size());
     assert_eq!(member.put(LEASE, 300), Verdict::Admit);
 }
 
@@ -239,10 +245,42 @@ fn a_client_that_leaks_leases_leaves_room_for_the_grants_of_others() {
     let mut member = Member::new();
     (0..200).for_each(|_| assert_eq!(member.put(LEASE, 300), Verdict::Admit));
     while member.grant("leaker") == Verdict::Admit {}
-    assert!((member.size() - QUOTA - RESERVE / 2).abs() < 200, "{}", member.size());
-    assert_eq!((member.grant("quiet"), member.put("lock/1", 0)), (Verdict::Admit, Verdict::Admit));
-    member.charges = Charges::default();
-    assert_eq!(member.put(LEASE, 300), Verdict::Admit, "after a restart, too");
+    assert!((member.size() - QUOTA - RESERVE / 9).abs() < 200, "{}", member.size());
+    // Each is another member, or a restart: five members, and all of them restarted once.
+    for round in 0..10 {
+        let lock = format!("lock/{round}");
+        assert_eq!((member.grant("quiet"), member.put(&lock, 0)), (Verdict::Admit, Verdict::Admit), "{round}");
+        member.charges = Charges::default();
+        while member.grant("leaker") == Verdict::Admit {}
+    }
+    assert_eq!(member.put(LEASE, 300), Verdict::Admit);
+}
+
+/// A runaway creates pods. The scheduler adds a condition to each and reports an Event, and all three keep trying.
+#[test]
+fn pods_with_their_statuses_and_events_leave_room_for_new_leases_and_for_their_deletion() {
+    let pod = |n| format!("/registry/pods/default/{n}");
+    for (pod_bytes, rounds) in [(1_500, 1), (1_500, 12), (5_000, 1), (5_000, 12)] {
+        let mut member = Member::new();
+        let (mut pods, mut events, mut updated) = (0, 0, 0);
+        for round in 0..rounds {
+            member.compact();
+            while member.put(&pod(pods), pod_bytes) == Verdict::Admit {
+                pods += 1;
+            }
+            while updated < pods && member.put(&pod(updated), pod_bytes + 400) == Verdict::Admit {
+                updated += 1;
+            }
+            member.fill(&mut events, RUNAWAYS[0].0, 500);
+            let lease = format!("/registry/leases/default/{round}");
+            assert_eq!(member.put(&lease, 100), Verdict::Admit, "{pod_bytes} B, round {round}");
+        }
+        for n in 0..pods {
+            let marked_bytes = pod_bytes + 20 + if n < updated { 400 } else { 0 };
+            assert_eq!(member.put(&pod(n), marked_bytes), Verdict::Admit, "{pod_bytes} B, {rounds} rounds, pod {n}");
+            member.delete(&pod(n), "");
+        }
+    }
 }
 
 #[test]
