@@ -7,6 +7,7 @@
 
 pub(crate) mod request_id;
 
+use bytes::Bytes;
 use fairlead_proto::served::etcdserverpb as pb;
 use fairlead_task::SpawnBoxed as _;
 use futures::StreamExt;
@@ -84,8 +85,12 @@ impl KvService {
                 more: ranged.more,
                 count: ranged.count,
             };
-            let read = self.ctx.read_range(false, r).await.map(answer);
-            read.inspect(|it| self.ctx.count_read(prefix, it.kvs.iter().map(|kv| kv.0.len()).sum())).map(Response::new)
+            self.ctx.room_to_respond(&prefix).await;
+            self.ctx.read_range(false, r).await.map(answer).map(|response| {
+                let bytes = response.kvs.iter().map(|kv| kv.0.len()).sum();
+                self.ctx.count_read(prefix.clone(), bytes);
+                self.ctx.until_sent(prefix, bytes, Response::new(response))
+            })
         };
         if reading.is_none() {
             self.ctx.durations().read(ranged.is_ok(), begun.elapsed());
@@ -131,6 +136,7 @@ impl KvService {
         let large = ranges(&r).any(|range| range.is_some_and(is_large))
             || r.compare.iter().any(|compare| !compare.range_end.is_empty());
         let prefix = txn_prefix(&r);
+        self.ctx.room_to_respond(&prefix).await;
         let read = self.ctx.read_as_caller(large.then(|| prefix.clone()), move |view, access| {
             access.txn(&r)?;
             Ok((view.revision(), view.txn(&r)?))
@@ -145,7 +151,7 @@ impl KvService {
         let bytes = response.encoded_len();
         self.ctx.count_read(prefix.clone(), bytes);
         let response = Response::new(pb::TxnResponse { header: Some(self.ctx.header(revision)), ..response });
-        Ok(if large { self.ctx.until_sent(prefix, bytes, response) } else { response })
+        Ok(self.ctx.until_sent(prefix, bytes, response))
     }
 
     async fn compacted(&self, r: pb::CompactionRequest, phases: &mut Phases) -> Result<pb::CompactionResponse, Status> {
@@ -160,6 +166,20 @@ impl KvService {
             }
         }
         Ok(pb::CompactionResponse { header: Some(self.ctx.header(revision)) })
+    }
+
+    /// For a write that returns values: waits for room, and returns the prefix under which its response counts.
+    async fn room_for_values(&self, has_values: bool, prefix: impl FnOnce() -> Bytes) -> Option<Bytes> {
+        let prefix = has_values.then(prefix)?;
+        self.ctx.room_to_respond(&prefix).await;
+        Some(prefix)
+    }
+
+    fn respond<T: prost::Message>(&self, prefix: Option<Bytes>, response: T) -> Response<T> {
+        match prefix {
+            Some(prefix) => self.ctx.until_sent(prefix, response.encoded_len(), Response::new(response)),
+            None => Response::new(response),
+        }
     }
 
     async fn write(&self, command: Command, cost: i64, phases: &mut Phases) -> Result<(i64, Outcome), Status> {
@@ -231,6 +251,7 @@ impl Kv for KvService {
         let (call, r) = self.for_caller(request);
         validate::put(&r)?;
         let mut phases = Phases::start(&call.ctx, "Put", &r.key);
+        let prefix = call.room_for_values(r.prev_kv, || flow::shared_prefix(&r.key)).await;
         let cost = quota::put_cost(&r);
         let result = match call.write(Command::Put(r), cost, &mut phases).await {
             Ok((revision, Outcome::Put(response))) => {
@@ -240,7 +261,7 @@ impl Kv for KvService {
             Err(status) => Err(status),
         };
         phases.finish(&result);
-        result.map(Response::new)
+        result.map(|response| call.respond(prefix, response))
     }
 
     async fn delete_range(
@@ -250,6 +271,7 @@ impl Kv for KvService {
         let (call, r) = self.for_caller(request);
         validate::delete_range(&r)?;
         let mut phases = Phases::start(&call.ctx, "DeleteRange", &r.key);
+        let prefix = call.room_for_values(r.prev_kv, || flow::shared_prefix(&r.key)).await;
         let result = match call.write(Command::DeleteRange(r), 0, &mut phases).await {
             Ok((revision, Outcome::DeleteRange(response))) => {
                 Ok(pb::DeleteRangeResponse { header: Some(self.ctx.header(revision)), ..response })
@@ -258,7 +280,7 @@ impl Kv for KvService {
             Err(status) => Err(status),
         };
         phases.finish(&result);
-        result.map(Response::new)
+        result.map(|response| call.respond(prefix, response))
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
@@ -280,6 +302,7 @@ impl Kv for KvService {
         }
         self.ctx.joined().await?;
         let mut phases = Phases::start(&call.ctx, "Txn", &first_key);
+        let prefix = call.room_for_values(true, || txn_prefix(&r)).await;
         let written = if let Some(id) = id {
             phases.enter(Phase::Propose);
             call.ctx.txn_once(id, r, phases.trace()).await
@@ -296,7 +319,7 @@ impl Kv for KvService {
             Err(status) => Err(status),
         };
         phases.finish(&result);
-        result.map(|response| self.ctx.with_ticket(wants_ticket, Response::new(response)))
+        result.map(|response| self.ctx.with_ticket(wants_ticket, call.respond(prefix, response)))
     }
 
     async fn compact(

@@ -57,13 +57,20 @@ impl Context {
     ) -> Result<Reply, Status> {
         let identity = self.authorized(|| self.stamp(&command)).await?;
         let prefix = command.prefix();
-        let bytes = command.body_len();
+        let [on_success, on_failure] = command.stored_bytes();
+        let mut kept_bytes = 0;
         let result = async {
-            admission::size(self, bytes)?;
-            let _in_flight = admission::growth(self, &command, cost).await?;
+            admission::size(self, command.body_len())?;
+            let in_flight = admission::growth(self, &command, cost).await?;
+            kept_bytes = in_flight.as_ref().map_or(0, |admitted| (admitted.cost() - cost).unsigned_abs() as usize);
             self.submit(wrap(identity, command), trace).await
         };
         let result = result.await;
+        let bytes = match result.as_ref().map(|reply| &reply.answer) {
+            Ok(Answer::Command(Ok(Outcome::Txn(response)))) if !response.succeeded => on_failure,
+            Ok(Answer::Command(Ok(_))) => on_success + kept_bytes,
+            _ => 0,
+        };
         self.count_write(prefix, bytes, &result);
         result
     }

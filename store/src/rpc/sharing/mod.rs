@@ -99,7 +99,7 @@ impl Context {
         });
     }
 
-    /// Counts a write of `bytes` that has taken effect, or a refusal for lack of something that is shared.
+    /// Counts a write that was applied and has stored `bytes`, or a refusal for lack of something that is shared.
     pub(super) fn count_write<T>(&self, prefix: Bytes, bytes: usize, result: &Result<T, Status>) {
         let refused = match result.as_ref().map_err(Status::message) {
             Ok(_) => {
@@ -114,6 +114,15 @@ impl Context {
         };
         refused.inc();
         self.count(prefix, |counts| counts.refused += 1);
+    }
+
+    /// Waits while the caller has too many responses that it has not taken.
+    pub(super) async fn room_to_respond(&self, prefix: &Bytes) {
+        let unsent = &self.sharing().unsent;
+        if unsent.is_scarce() {
+            // Boxed, so that the rare wait does not enlarge the future of every call.
+            Box::pin(unsent.room(&self.reader(prefix.clone()))).await;
+        }
     }
 
     /// Makes `response` count against the caller's unsent bytes until it has been sent.

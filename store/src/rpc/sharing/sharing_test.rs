@@ -156,3 +156,62 @@ async fn a_client_that_takes_no_responses_waits_alone() {
     drop(unsent);
     assert_eq!(waiting.await, [true; 10]);
 }
+
+fn txn_of(operations: impl IntoIterator<Item = pb::request_op::Request>) -> pb::TxnRequest {
+    let success = operations.into_iter().map(|request| pb::RequestOp { request: Some(request) }).collect();
+    pb::TxnRequest { success, ..Default::default() }
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_response_with_values_counts_until_it_is_sent() {
+    use pb::request_op::Request::{RequestPut, RequestRange};
+
+    simulated::this_thread(1);
+    let get = pb::RangeRequest { key: "/a/b/1".into(), ..Default::default() };
+    let swap = pb::PutRequest { key: "/a/b/1".into(), ignore_value: true, prev_kv: true, ..Default::default() };
+    let other = pb::PutRequest { key: "/a/b/2".into(), ..Default::default() };
+    for kind in ["get", "Txn of a get", "Txn that writes", "put", "delete"] {
+        let (ctx, _) = context_with(|parts| parts.limits.unsent_bytes_max = 50_000);
+        put(&ctx, 1, "/a/b/1", 100_000).await.unwrap();
+        let kv = KvService::new(ctx.clone());
+        let call = async |host| match kind {
+            "get" => kv.range(from(host, get.clone())).await.unwrap().into_parts().2,
+            "Txn of a get" => kv.txn(from(host, txn_of([RequestRange(get.clone())]))).await.unwrap().into_parts().2,
+            "Txn that writes" => {
+                let txn = txn_of([RequestPut(other.clone()), RequestRange(get.clone())]);
+                kv.txn(from(host, txn)).await.unwrap().into_parts().2
+            }
+            "put" => kv.put(from(host, swap.clone())).await.unwrap().into_parts().2,
+            _ => {
+                let delete = pb::DeleteRangeRequest { key: "/a/b/1".into(), prev_kv: true, ..Default::default() };
+                kv.delete_range(from(host, delete)).await.unwrap().into_parts().2
+            }
+        };
+        let unsent = call(1).await;
+        let mut waiting = Box::pin(call(1));
+        assert!(tokio::time::timeout(Duration::from_secs(60), &mut waiting).await.is_err(), "{kind}");
+        call(2).await;
+        drop(unsent);
+        waiting.await;
+    }
+}
+
+#[tokio::test]
+async fn only_what_is_stored_counts_as_written() {
+    let ctx = with_quota();
+    let kv = KvService::new(ctx.clone());
+    let large = pb::PutRequest { key: "/lost/a/1".into(), value: vec![0; 200_000].into(), ..Default::default() };
+    let exists =
+        pb::Compare { key: "absent".into(), target: pb::compare::CompareTarget::Value.into(), ..Default::default() };
+    let txn = pb::TxnRequest { compare: vec![exists], ..txn_of([pb::request_op::Request::RequestPut(large.clone())]) };
+    assert!(!kv.txn(from(2, txn)).await.unwrap().into_inner().succeeded);
+    kv.put(from(2, pb::PutRequest { lease: 7, ..large })).await.unwrap_err();
+    put(&ctx, 3, "/other/a/1", 10_000).await.unwrap();
+    put(&ctx, 1, "/junk/a/1", 5_000).await.unwrap();
+    for _ in 0..8 {
+        let keeping = pb::PutRequest { key: "/junk/a/1".into(), ignore_value: true, ..Default::default() };
+        kv.put(from(1, keeping)).await.unwrap();
+    }
+    let largest = ctx.sharing().accounts.largest_writers();
+    assert!(largest.starts_with("10.0.0.1 /junk/a/ 8"), "{largest}");
+}

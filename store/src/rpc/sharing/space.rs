@@ -50,6 +50,13 @@ pub(in crate::rpc) struct Admitted<'a> {
     cost: i64,
 }
 
+impl Admitted<'_> {
+    /// The claimed cost, and the values that the write keeps.
+    pub(in crate::rpc) fn cost(&self) -> i64 {
+        self.cost
+    }
+}
+
 impl Drop for Admitted<'_> {
     fn drop(&mut self) {
         self.space.in_flight_bytes.fetch_sub(self.cost, Ordering::SeqCst);

@@ -1,10 +1,11 @@
 //! The bytes of large responses that their clients have not taken yet.
 //!
-//! A client above the bound starts no further large read. That spares each connection's prefixes with nothing unsent:
+//! A client above the bound starts no further request that can return values. That spares each connection's prefixes with nothing unsent:
 //! programs may share a certificate or a proxy, and a frozen one must not stall the others.
 
 use std::collections::HashMap;
 use std::hash::Hash;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::Notify;
@@ -21,6 +22,8 @@ pub(super) struct Reader {
 pub(in crate::rpc) struct Unsent {
     bytes_max: usize,
     bytes: Mutex<Sums>,
+    /// Of all clients.
+    total_bytes: AtomicUsize,
     sent: Notify,
 }
 
@@ -39,14 +42,20 @@ pub(in crate::rpc) struct Held {
 
 impl Unsent {
     pub(super) fn new(bytes_max: usize) -> Unsent {
-        Unsent { bytes_max, bytes: Mutex::default(), sent: Notify::new() }
+        Unsent { bytes_max, bytes: Mutex::default(), total_bytes: AtomicUsize::new(0), sent: Notify::new() }
     }
 
     pub(super) fn hold(self: &Arc<Self>, reader: &Reader, bytes: usize) -> Held {
         let mut sums = self.lock();
+        self.total_bytes.fetch_add(bytes, Ordering::Relaxed);
         *sums.by_client.entry(reader.flow.client.clone()).or_default() += bytes;
         *sums.by_reader.entry(reader.clone()).or_default() += bytes;
         Held { unsent: Arc::clone(self), reader: reader.clone(), bytes }
+    }
+
+    /// Whether any client can be above the bound. It takes no lock.
+    pub(super) fn is_scarce(&self) -> bool {
+        self.total_bytes.load(Ordering::Relaxed) >= self.bytes_max
     }
 
     pub(super) fn has_room(&self, reader: &Reader) -> bool {
@@ -82,6 +91,7 @@ fn subtract<K: Eq + Hash>(sums: &mut HashMap<K, usize>, key: &K, bytes: usize) -
 impl Drop for Held {
     fn drop(&mut self) {
         let mut sums = self.unsent.lock();
+        self.unsent.total_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
         subtract(&mut sums.by_reader, &self.reader, self.bytes);
         if subtract(&mut sums.by_client, &self.reader.flow.client, self.bytes) >= self.unsent.bytes_max {
             self.unsent.sent.notify_waiters();

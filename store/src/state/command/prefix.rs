@@ -22,6 +22,20 @@ impl Command {
         }
     }
 
+    /// About the bytes that it stores if its compares hold, and if they do not.
+    pub(crate) fn stored_bytes(&self) -> [usize; 2] {
+        let Command::Txn(txn) = self else { return [self.body_len(); 2] };
+        [&txn.success, &txn.failure].map(|branch| {
+            let mut bytes = 0;
+            for_each_in(branch, &mut |operation| {
+                if let Request::RequestPut(put) = operation {
+                    bytes += put.key.len() + put.value.len();
+                }
+            });
+            bytes
+        })
+    }
+
     /// Its puts, in all branches.
     pub(crate) fn puts(&self) -> Vec<&pb::PutRequest> {
         let mut puts = Vec::new();
@@ -57,7 +71,12 @@ pub(crate) fn txn_prefix(txn: &pb::TxnRequest) -> Bytes {
 }
 
 fn for_each_operation<'a>(txn: &'a pb::TxnRequest, visit: &mut dyn FnMut(&'a Request)) {
-    for operation in txn.success.iter().chain(&txn.failure).filter_map(|op| op.request.as_ref()) {
+    for_each_in(&txn.success, visit);
+    for_each_in(&txn.failure, visit);
+}
+
+fn for_each_in<'a>(branch: &'a [pb::RequestOp], visit: &mut dyn FnMut(&'a Request)) {
+    for operation in branch.iter().filter_map(|op| op.request.as_ref()) {
         match operation {
             Request::RequestTxn(nested) => for_each_operation(nested, visit),
             other => visit(other),
