@@ -33,14 +33,14 @@ pub(super) fn check(survey: &Survey, readiness: &[Check]) -> Vec<Check> {
             "NOSPACE" if is_large => (
                 ", because its database has reached the quota",
                 Advice::new(
-                    "deleting keys and compacting; `top --written` and `du` name the writer and its keys",
+                    "deleting keys and compacting, and with 0.6.0 or etcd defragmenting; `top --written` and `du` name the writer and its keys",
                     runbook::FULL_QUOTA,
                 ),
             ),
             "NOSPACE" => (
                 "",
                 Advice::new(
-                    "checking its disk and its quota; then `etcdctl alarm disarm` if it is stopped, runs 0.6.0 or etcd, or if a person raised this",
+                    "checking its disk and its quota; then `etcdctl alarm disarm` if it is stopped, or if 0.6.0, etcd or a person raised this",
                     runbook::NO_SPACE,
                 ),
             ),
