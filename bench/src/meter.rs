@@ -43,10 +43,10 @@ pub struct Work {
 }
 
 impl Work {
-    /// Reads one of callgrind's dumps.
+    /// Reads one of callgrind's dumps. Its line `totals` also has the system calls from before the start.
     fn read(dump: &str) -> Option<Work> {
         let mut totals =
-            dump.lines().rev().find_map(|line| line.strip_prefix("totals: "))?.split(' ').map(str::parse::<u64>);
+            dump.lines().find_map(|line| line.strip_prefix("summary: "))?.split(' ').map(str::parse::<u64>);
         let (instructions, system_calls) = (totals.next()?.ok()?, totals.next().unwrap_or(Ok(0)).ok()?);
         let system_calls = system_calls.saturating_sub(calls(dump, READ_CLOCK)?);
         Some(Work { instructions, system_calls, task_polls: calls(dump, POLL)? })
@@ -90,7 +90,7 @@ impl Meter {
             command(*pid, &["dump"]).await?;
             let path = self.dumps.join(format!("callgrind.{pid}.1"));
             let dump = tokio::fs::read_to_string(&path).await.map_err(Error::files("callgrind's dump"))?;
-            all.push(Work::read(&dump).ok_or_else(|| Error::Unable(format!("{} has no totals", path.display())))?);
+            all.push(Work::read(&dump).ok_or_else(|| Error::Unable(format!("{} has no summary", path.display())))?);
         }
         Ok(all)
     }
@@ -174,10 +174,10 @@ mod tests {
 
     #[test]
     fn a_dump_gives_its_totals_and_the_calls_of_every_poll_function() {
-        let dump = "events: Ir sysCount sysTime\nfn=(1) run\ncfn=(2) _RINvNtNtNt5tokio7runtime4task3raw4pollA\ncalls=3 0\n0 90\n\
+        let dump = "events: Ir sysCount sysTime\nsummary: 1200 34 5\nfn=(1) run\ncfn=(2) _RINvNtNtNt5tokio7runtime4task3raw4pollA\ncalls=3 0\n0 90\n\
                     cfn=(3) other\ncalls=100 0\n0 5\nfn=(4) _RINvNtNtNt5tokio7runtime4task3raw4pollB\ncfn=(3)\ncalls=50 0\n0 1\n\
                     fn=(5) main\ncfn=(4)\ncalls=2 0\n0 7\ncfn=(2)\ncalls=1 0\n0 7\n\
-                    cfn=(6) clock_gettime@@GLIBC_2.17\ncalls=30 0\n0 9\ntotals: 1200 34 5\n";
+                    cfn=(6) clock_gettime@@GLIBC_2.17\ncalls=30 0\n0 9\ntotals: 1201 99 9\n";
         assert_eq!(Work::read(dump), Some(Work { instructions: 1200, system_calls: 4, task_polls: 6 }));
         assert_eq!(Work::read("events: Ir\nfn=(1) run\n"), None, "a dump that was cut short");
     }
