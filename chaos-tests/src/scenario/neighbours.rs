@@ -49,8 +49,11 @@ pub(super) fn beside(neighbour: Neighbour, name: &str, setting: &Setting) -> Pla
     if is_long || name.ends_with("-kill") {
         let victim = if setting.seed.is_multiple_of(2) { Role::Follower(1) } else { Role::Leader };
         // No member can catch up while writers take all that the log and the links can carry.
-        let down_ms = if matches!(neighbour, Neighbour::Writers { .. }) { for_ms / 2 } else { DOWN_MS };
-        rows.push((for_ms / 2, down_ms, victim, Spec::Kill));
+        let (at_ms, down_ms) = match neighbour {
+            Neighbour::Writers { .. } => (for_ms - 2 * DOWN_MS, 2 * DOWN_MS),
+            _ => (for_ms / 2, DOWN_MS),
+        };
+        rows.push((at_ms, down_ms, victim, Spec::Kill));
     }
     let mut plan = plan(name, setting, vec![crowd(Kind::Register, 2, 200)], schedule(rows));
     let quota_mib: u64 = if neighbour == QUOTA { 64 } else { 8 << 10 };
