@@ -57,11 +57,11 @@ pub struct Args {
     #[arg(long, value_name = "DIR")]
     pub keep: Option<PathBuf>,
     #[command(flatten)]
+    pub subject: subject::Args,
+    #[command(flatten)]
     pub(super) external: external::Args,
     #[command(flatten)]
     access: AccessFlags,
-    #[command(flatten)]
-    pub subject: subject::Args,
 }
 
 #[derive(Debug, clap::Args)]
