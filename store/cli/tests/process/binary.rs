@@ -26,7 +26,7 @@ fn the_binary_names_no_source_file_by_its_path_on_this_machine() {
         regex::bytes::Regex::new(pattern).unwrap().find(&binary).map(|it| it.as_bytes().escape_ascii().to_string())
     };
     assert!(first(r"/crates/tokio-[0-9.]+/src/").is_some() && first(r"db/db_impl/db_impl\.cc").is_some());
-    assert_eq!(first(r"/registry/src/[-+./\w&&[:ascii:]]+\.(rs|cc|c|h)"), None);
+    assert_eq!(first(r"/registry/src/[^/]+/[^/]+/(src|rocksdb)/"), None);
 }
 
 #[test]
