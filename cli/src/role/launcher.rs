@@ -11,6 +11,7 @@ use fairlead_launcher::{
     AdminCommand, AgentOptions, ComponentsOptions, Error, ServerOptions, Supervised, run_admin, run_agent, run_server,
     run_supervised, write_components,
 };
+use fairlead_store_cli::environment_file;
 use tokio_util::sync::CancellationToken;
 
 use super::component;
@@ -24,6 +25,7 @@ const SHUTDOWN_WITHIN: Duration = Duration::from_secs(45);
 const OOM_SCORE_ADJ: &str = "-997";
 
 pub(crate) fn with_config_file(arguments: Vec<OsString>) -> Result<Vec<OsString>, Error> {
+    fairlead_launcher::exec_with_unit_settings(&arguments, environment_file::assignments, environment_file::words)?;
     fairlead_launcher::with_config_file(arguments, |component, flags| {
         let error: anyhow::Error = match component {
             Component::Store => return crate::store::flag_error(flags),

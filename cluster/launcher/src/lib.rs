@@ -55,7 +55,7 @@ mod uninstall;
 pub use admin::{AdminCommand, run_admin};
 pub use agent::run_agent;
 pub use components::{ComponentsOptions, write_components};
-pub use config::{CheckFlags, exec_with_s3_settings, node_root_dirs, with_config_file};
+pub use config::{CheckFlags, exec_with_s3_settings, exec_with_unit_settings, node_root_dirs, with_config_file};
 pub use datastore::{Attachment, Datastore, DatastoreOptions};
 pub use encryption::write_encryption_config;
 pub use error::Error;

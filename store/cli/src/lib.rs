@@ -3,13 +3,15 @@
 //! It depends on no Kubernetes crate. The commands' entry points are neither generic nor async, so their code is generated here,
 //! and not again in each binary.
 //!
-//! `chaos`, `demo` and `help` are public only so that `fairlead` can add Kubernetes to them. They are no part of the released API.
+//! `chaos`, `demo`, `environment_file` and `help` are public only so that `fairlead` can add Kubernetes to them. They are no part of the released API.
 
 pub mod access;
 #[doc(hidden)]
 pub mod chaos;
 #[doc(hidden)]
 pub mod demo;
+#[doc(hidden)]
+pub mod environment_file;
 mod etcd_flags;
 #[doc(hidden)]
 pub mod help;

@@ -24,7 +24,10 @@ use crate::token::{Role, Token};
 use crate::{datastore, host};
 
 const DEFAULT_FILE: &str = "/etc/fairlead/config.yaml";
+pub(super) const FILE_VARIABLE: &str = "FAIRLEAD_CONFIG_FILE";
 const FILE_BYTES_MAX: u64 = 1 << 20;
+/// The flags that describe one restore, and so are never taken from a file.
+pub(super) const RESTORE_KEYS: &[&str] = &["restore", "restore-keys", "to-time", "to-revision", "to-point", "timeline"];
 
 #[derive(Default)]
 pub(crate) struct Settings {
@@ -41,7 +44,7 @@ fn invalid(file: &Path, problem: impl std::fmt::Display) -> Error {
 impl Settings {
     /// Only the default file may be missing.
     pub(super) fn load(given: Option<PathBuf>) -> Result<Settings> {
-        let given = given.or_else(|| variable("FAIRLEAD_CONFIG_FILE").map(PathBuf::from));
+        let given = given.or_else(|| variable(FILE_VARIABLE).map(PathBuf::from));
         let main = given.clone().unwrap_or_else(|| DEFAULT_FILE.into());
         let mut directory = main.clone();
         directory.as_mut_os_string().push(".d");
@@ -148,7 +151,7 @@ pub(super) fn switch(key: &str, values: &[String]) -> std::result::Result<bool, 
     }
 }
 
-fn command(role: Role) -> Command {
+pub(super) fn command(role: Role) -> Command {
     match role {
         Role::Server => ServerOptions::augment_args(Command::new("server").no_binary_name(true)),
         Role::Agent => AgentOptions::augment_args(Command::new("agent").no_binary_name(true)),
@@ -159,7 +162,7 @@ fn has_flag(command: &Command, key: &str) -> bool {
     command.get_arguments().any(|argument| argument.get_long() == Some(key))
 }
 
-fn summary(error: &clap::Error) -> String {
+pub(super) fn summary(error: &clap::Error) -> String {
     let text = error.to_string();
     let first = text.trim_start_matches("error: ").split("\n\n").next().unwrap_or_default();
     first.split_whitespace().collect::<Vec<_>>().join(" ")
@@ -180,7 +183,7 @@ fn problem(key: &str, value: &str) -> Option<String> {
 /// The flags for one key, checked.
 fn flags(command: &Command, key: &str, values: &[String]) -> std::result::Result<Vec<String>, String> {
     let parse = |flags: &[String]| command.clone().try_get_matches_from(flags);
-    if ["config", "restore", "restore-keys", "to-time", "to-revision", "to-point", "timeline"].contains(&key) {
+    if key == "config" || RESTORE_KEYS.contains(&key) {
         return Err(format!("{key} works only on the command line"));
     }
     let Some(argument) = command.get_arguments().find(|argument| argument.get_long() == Some(key)) else {
@@ -208,7 +211,7 @@ fn flags(command: &Command, key: &str, values: &[String]) -> std::result::Result
 }
 
 /// Rewrites Go's `--switch=true` and `--switch=false`, of which the last counts. Also returns the switches that are off.
-fn with_plain_switches(command: &Command, line: Vec<OsString>) -> Result<(Vec<OsString>, Vec<String>)> {
+pub(super) fn with_plain_switches(command: &Command, line: Vec<OsString>) -> Result<(Vec<OsString>, Vec<String>)> {
     let (mut words, mut plain, mut off) = (line.into_iter(), Vec::<Vec<OsString>>::new(), Vec::new());
     while let Some(word) = words.next() {
         let flag = word.to_str().and_then(|it| it.strip_prefix("--")).unwrap_or_default().to_owned();
@@ -230,7 +233,7 @@ fn with_plain_switches(command: &Command, line: Vec<OsString>) -> Result<(Vec<Os
 }
 
 /// Whether a flag or a variable takes the place of a key.
-fn is_replaced(key: &str, given: &ArgMatches) -> bool {
+pub(super) fn is_replaced(key: &str, given: &ArgMatches) -> bool {
     let is_given = |key: &str| given.value_source(&key.replace('-', "_")) == Some(ValueSource::CommandLine);
     let is_set = |name| variable(name).is_some();
     match key {

@@ -13,8 +13,10 @@ pub(crate) mod resolved;
 mod schedule;
 pub(crate) mod shared;
 mod snapshot;
+mod unit;
 
 pub use check::CheckFlags;
 pub use file::with_config_file;
 pub use resolved::node_root_dirs;
 pub use snapshot::exec_with_s3_settings;
+pub use unit::exec_with_unit_settings;

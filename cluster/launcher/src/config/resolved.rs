@@ -68,7 +68,7 @@ pub(crate) fn unit_paths(flag: &str) -> Result<Vec<PathBuf>> {
 }
 
 /// Only root installs a server or an agent on a machine.
-fn is_root() -> bool {
+pub(super) fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 

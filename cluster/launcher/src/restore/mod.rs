@@ -16,7 +16,7 @@ use jiff::Timestamp;
 use crate::config::resolved::Resolved;
 use crate::error::{During as _, Error, Result};
 use crate::host::{self, PEER_PORT, https};
-use crate::options::ServerOptions;
+use crate::options::{ServerOptions, variable};
 use crate::state::{DataDir, STORE, ServerState, Stage};
 use crate::token::Role;
 use keys::{Held, Keys};
@@ -53,7 +53,8 @@ async fn find_keys(
 /// The store's `--wal-dir`: the given one, or that of this server's last start.
 fn wal_dir(data: &DataDir, options: &ServerOptions) -> Result<Option<PathBuf>> {
     let Resolved { data_dir, wal_dir, .. } = Resolved::load()?;
-    let given = options.extra(Component::Store).value("wal-dir").map(PathBuf::from);
+    let given =
+        options.extra(Component::Store).value("wal-dir").or_else(|| variable("ETCD_WAL_DIR")).map(PathBuf::from);
     Ok(given.or(wal_dir.filter(|_| data_dir.as_deref() == Some(data.path()))))
 }
 

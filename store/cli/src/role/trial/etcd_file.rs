@@ -9,7 +9,7 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use fairlead_yaml::Value;
 
-use super::environment_file;
+use crate::environment_file;
 use crate::etcd_flags::{self, Error, Notice, Request};
 
 const FILE_BYTES_MAX: u64 = 256 << 10;

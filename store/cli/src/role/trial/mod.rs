@@ -3,7 +3,6 @@
 //! It reads no `ETCD_*` variable and no config file for its own settings, because those name etcd's directory and ports.
 
 mod console;
-mod environment_file;
 mod etcd_file;
 mod page;
 

@@ -1,7 +1,7 @@
 //! The syntax of an environment file of systemd, and of the flags in one of its variables. Source: `systemd.exec(5)`.
 
 /// The assignments in `text`, without their quotes. A value goes on in the next line after a backslash, or inside quotes.
-pub(super) fn assignments(text: &str) -> Vec<(String, String)> {
+pub fn assignments(text: &str) -> Vec<(String, String)> {
     let (mut found, joined) = (Vec::new(), text.replace("\\\n", ""));
     let mut lines = joined.lines();
     while let Some(line) = lines.next() {
@@ -25,7 +25,7 @@ pub(super) fn assignments(text: &str) -> Vec<(String, String)> {
 }
 
 /// The words that `$NAME` in a unit's command stands for.
-pub(super) fn words(value: &str) -> Vec<String> {
+pub fn words(value: &str) -> Vec<String> {
     let (mut found, mut quote) = (vec![String::new()], None);
     for c in value.chars() {
         match quote {
