@@ -171,6 +171,9 @@ pub struct ServerOptions {
     /// A copy of cluster.json for --restore, in place of the servers' token. Newer keys in the data directory stay.
     #[arg(long, value_name = "FILE", requires = "restore")]
     pub(crate) restore_keys: Option<PathBuf>,
+    /// With --restore: replace nothing if the store's Raft index is above this one. `member repair --salvage` prints it.
+    #[arg(long, value_name = "INDEX", requires = "restore")]
+    pub(crate) max_index: Option<u64>,
     /// Extra flag for `fairlead store`; repeatable.
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true)]
     pub(crate) store_arg: Vec<OsString>,

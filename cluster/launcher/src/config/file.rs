@@ -27,7 +27,8 @@ const DEFAULT_FILE: &str = "/etc/fairlead/config.yaml";
 pub(super) const FILE_VARIABLE: &str = "FAIRLEAD_CONFIG_FILE";
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The flags that describe one restore, and so are never taken from a file.
-pub(super) const RESTORE_KEYS: &[&str] = &["restore", "restore-keys", "to-time", "to-revision", "to-point", "timeline"];
+pub(super) const RESTORE_KEYS: &[&str] =
+    &["restore", "restore-keys", "to-time", "to-revision", "to-point", "timeline", "max-index"];
 
 #[derive(Default)]
 pub(crate) struct Settings {

@@ -83,7 +83,8 @@ pub(crate) async fn restore(data: &DataDir, options: &ServerOptions, executable:
     let source = Source::new(executable, from, options, disk)?;
     let backup = source.backup(&options.point).await?;
     let (keys, origin) = find_keys(data, options, held, &source, &backup).await?;
-    let in_place = is_on_own_disk(&store) || wal_dir.is_some();
+    // The child compares the index only with a member that it replaces itself, under that member's lock.
+    let in_place = is_on_own_disk(&store) || wal_dir.is_some() || options.max_index.is_some();
     let mut flags = StoreFlags::default()
         .data_dir(&data.file(if in_place { STORE } else { &staged }))
         .set("name", &name)
@@ -93,6 +94,7 @@ pub(crate) async fn restore(data: &DataDir, options: &ServerOptions, executable:
         .args();
     flags.extend(history_flags(&backup, (!in_place).then_some(store.as_path())));
     flags.extend(in_place.then(|| "--replace".into()));
+    flags.extend(options.max_index.map(|index| format!("--max-index={index}").into()));
     flags.extend(wal_dir.into_iter().flat_map(|path| ["--wal-dir".into(), path.into()]));
     // Its output explains how to start a store by hand, which does not apply here.
     source.run("snapshot restore", &flags, &[&backup.file]).await?;

@@ -76,8 +76,9 @@ fn restore_command(stopped: &Stopped, location: &Location, saved: &Salvaged, fil
     if let Some(server) = location.server.as_ref().filter(|_| own.is_none()) {
         // The server knows its name and address. It takes no token, so the rename makes a second run fail.
         return format!(
-            "fairlead server --data-dir {} --restore {file} && mv {file} {file}.restored",
-            quoted_path(server)
+            "fairlead server --data-dir {} --restore {file} --max-index {} && mv {file} {file}.restored",
+            quoted_path(server),
+            stopped.last_index()
         );
     }
     let name =

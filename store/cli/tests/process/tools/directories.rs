@@ -113,13 +113,15 @@ async fn a_restore_replaces_neither_newer_writes_nor_another_member() {
 }
 
 #[tokio::test]
-async fn the_restore_that_is_printed_for_a_server_renames_its_backup() {
+async fn the_restore_that_is_printed_for_a_server_names_its_index_and_renames_its_backup() {
     let mut node = Node::new("http", "--data-dir=server/store --log-segment-bytes=1MiB");
     node.start().await;
     node.client().member_add(vec![super::unused_url()], true).await.unwrap();
+    let index = node.client().status().await.unwrap().raft_index;
     node.kill().await;
     shell(&node, "cd server; mkdir pki; touch cluster.json; rm store/member/IDENTITY").await;
     let printed = shell(&node, "etcd member repair --salvage --data-dir=server --output='a b'").await;
-    let (_, after_success) = line_with(&printed, "--restore").split_once("&&").unwrap();
+    let (restore, after_success) = line_with(&printed, "--restore").split_once(" &&").unwrap();
+    assert!(restore.split_once("--max-index ").unwrap().1.parse::<u64>().unwrap() >= index, "{restore}");
     shell(&node, &format!("{after_success}; test ! -e 'a b'; etcd snapshot status 'a b.restored'")).await;
 }
