@@ -45,7 +45,7 @@ pub use inspect::DatabaseStatus;
 pub(crate) use inspect::{Digest, inspect, scan_changes};
 pub(crate) use layout::is_original;
 pub(crate) use load::{ENDED_LEASE_TTL, load_for_replay, load_snapshot, load_until};
-pub use offline::{defragment, hash_kv};
+pub use offline::{data_dir_of, defragment, hash_kv};
 pub use progress::Progress;
 pub use replica::{RaftSnapshot, Replica};
 pub(crate) use timeline::{Origin, is_timeline, timeline_in, timeline_of_record};

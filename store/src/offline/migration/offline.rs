@@ -28,8 +28,7 @@ pub fn hash_kv(path: &Path, revision: i64, progress: Option<Progress>) -> io::Re
         let (mvcc, _) = Mvcc::open(engine, mvcc::Config::default()).map_err(failed)?;
         mvcc.read(|view| view.hash_kv(revision)).map_err(failed)
     };
-    let data_dir = if path.ends_with("member/snap/db") { path.ancestors().nth(3).unwrap_or(path) } else { path };
-    if is_ours(data_dir) && !path.is_file() {
+    if let Some(data_dir) = data_dir_of(path) {
         let (engine, _lock) = open_state(data_dir)?;
         return hash(engine);
     }
@@ -39,6 +38,13 @@ pub fn hash_kv(path: &Path, revision: i64, progress: Option<Progress>) -> io::Re
     let engine = raft::open_state(scratch.path(), rocks_engine()).map_err(failed)?;
     super::backup_file::load_with(path, &*engine, Digest::IfPresent, progress).map_err(failed)?;
     hash(engine)
+}
+
+/// The data directory of the Fairlead member that `path` names, as for [`hash_kv`]. `None` for a file, or a directory of etcd.
+#[must_use]
+pub fn data_dir_of(path: &Path) -> Option<&Path> {
+    let data_dir = if path.ends_with("member/snap/db") { path.ancestors().nth(3).unwrap_or(path) } else { path };
+    (is_ours(data_dir) && !path.is_file()).then_some(data_dir)
 }
 
 /// Defragments the data directory of a stopped member. etcd's database is rewritten without its free pages; our state frees
@@ -83,7 +89,7 @@ fn open_state(data_dir: &Path) -> io::Result<(Arc<dyn Engine>, File)> {
     if owner != rustix::process::geteuid().as_raw() {
         return Err(io::Error::other(format!("{} belongs to user {owner}; run this as that user", data_dir.display())));
     }
-    // These commands have no --wal-dir, and do not touch the log.
+    // The log may be in a --wal-dir, and is not touched.
     if let Some(problem) = integrity::check(data_dir, None).problems.iter().find(|it| it.part != Part::Log) {
         return Err(failed(problem.refusal(data_dir, None)));
     }

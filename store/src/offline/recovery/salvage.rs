@@ -6,6 +6,7 @@
 use std::fs::File;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use fairlead_proto::served::etcdserverpb as pb;
 
@@ -16,6 +17,7 @@ use crate::offline::backup::{self, OwnBackups};
 use crate::offline::integrity::{Kind, Part};
 use crate::offline::migration;
 use crate::state::member::Members;
+use crate::state::mvcc::{self, Hashed, Mvcc};
 use crate::storage::engine::damaged::Damaged;
 use crate::storage::log::salvage::after;
 use crate::storage::log::{Entry, LogId};
@@ -85,6 +87,36 @@ impl Stopped {
         File::open(directory)?.sync_all()?;
         let members = Members::load(&*base.engine.snapshot()).map_err(failed)?.list();
         Ok(Salvaged { revision, source: base.source.clone(), losses: base.losses.clone(), members })
+    }
+
+    /// The HashKV at `revision` (0: the newest) of a temporary copy of the database, to which the rest of the log is applied.
+    /// `None` if there is nothing to apply, or if the log cannot be read and `revision` is given: the database alone decides then.
+    ///
+    /// # Errors
+    /// If writes may be missing, or the revision is compacted or in the future.
+    pub fn hash_kv_after_replay(&self, revision: i64) -> io::Result<Option<Hashed>> {
+        if let Some(problem) = self.report.problems.first() {
+            if problem.part != Part::Log || revision != 0 {
+                return Ok(None);
+            }
+            return Err(io::Error::other(format!(
+                "{problem}; set the member's --wal-dir, or choose a revision with --rev"
+            )));
+        }
+        if self.report.log.as_ref().is_none_or(|log| log.last <= self.report.applied) {
+            return Ok(None);
+        }
+        self.require_own_log()?;
+        let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
+        let scratch = tempfile::Builder::new().permissions(private).tempdir()?;
+        let search =
+            Search { member: self, scratch: scratch.path(), is_best_effort: false, best: None, failures: Vec::new() };
+        let Candidate { base, revision: reached, unapplied } = search.run()?;
+        if let Some(loss) = base.losses.first().cloned().or(self.lost_revisions(reached, unapplied, base.replay)) {
+            return Err(io::Error::other(format!("the replay of the raft log has lost {loss}")));
+        }
+        let (mvcc, _) = Mvcc::open(Arc::clone(&base.engine), mvcc::Config::default()).map_err(failed)?;
+        mvcc.read(|view| view.hash_kv(revision)).map(Some).map_err(failed)
     }
 
     /// The index after the last entry, unless damage hides it.

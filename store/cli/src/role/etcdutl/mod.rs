@@ -2,12 +2,14 @@
 
 use std::ffi::OsString;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use clap::Parser;
 use fairlead_store::offline::migration;
+use fairlead_store::offline::recovery::Stopped;
+use fairlead_store::state::mvcc::Hashed;
 
 use super::snapshot::{self, Column, Form};
 
@@ -32,11 +34,14 @@ enum Command {
     Snapshot(Box<snapshot::Command>),
     /// Prints the HashKV of a snapshot, of an etcd database, or of a stopped member.
     Hashkv {
-        /// The file, or the member's data directory. A file is loaded into a directory under TMPDIR.
+        /// The file, or the member's data directory. A file, or a member whose log needs a replay, is copied to TMPDIR.
         file: PathBuf,
         /// The highest revision to hash; 0 is the newest.
         #[arg(long, default_value_t = 0)]
         rev: i64,
+        /// The member's --wal-dir, if it has one.
+        #[arg(long)]
+        wal_dir: Option<PathBuf>,
     },
     /// Defragments the data directory of a stopped member.
     Defrag {
@@ -60,12 +65,21 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
     }
 }
 
+fn hash_kv(path: &Path, wal_dir: Option<&Path>, revision: i64) -> std::io::Result<Hashed> {
+    // After a crash, only the log has the last writes.
+    let replayed = match migration::data_dir_of(path) {
+        Some(data_dir) => Stopped::open(data_dir, wal_dir)?.hash_kv_after_replay(revision)?,
+        None => None,
+    };
+    replayed.map_or_else(|| migration::hash_kv(path, revision, Some(snapshot::report_progress)), Ok)
+}
+
 fn execute(args: &Args, out: &mut impl Write) -> Result<()> {
     match &args.command {
         Command::Snapshot(command) => command.execute(args.write_out, None, out),
-        Command::Hashkv { file, rev } => {
+        Command::Hashkv { file, rev, wal_dir } => {
             let unpacked = snapshot::unpack(file)?;
-            let hashed = migration::hash_kv(unpacked.as_deref().unwrap_or(file), *rev, Some(snapshot::report_progress));
+            let hashed = hash_kv(unpacked.as_deref().unwrap_or(file), wal_dir.as_deref(), *rev);
             let hashed = hashed.with_context(|| format!("cannot hash {}", file.display()))?;
             let columns = [
                 Column::new("HASH", "Hash", "hash", hashed.hash),

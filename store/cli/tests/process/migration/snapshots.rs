@@ -139,7 +139,7 @@ async fn etcdutl_restores_hashes_and_defragments_the_files_of_a_stopped_member()
     assert!(error.contains("--skip-hash-check") && !server.path("new").exists(), "{error}");
     let mut copy = Server::restored(&ours, &server.path(database), "--skip-hash-check").await;
     assert_eq!(served(&copy.client()).await, expected);
-    assert!(copy.etcdutl(&ours, "hashkv data").await.unwrap_err().contains("a running member uses it"));
+    assert!(copy.etcdutl(&ours, "hashkv data").await.unwrap_err().contains("a running member uses data"));
     copy.stop(Signal::TERM).await;
 
     let size = || fs::metadata(server.path(database)).unwrap().len();
@@ -157,5 +157,22 @@ async fn etcdutl_restores_hashes_and_defragments_the_files_of_a_stopped_member()
     for (stopped, target) in [(&mut server, &etcd), (&mut copy, &ours)] {
         stopped.start(target).await;
         assert_eq!(served(&stopped.client()).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn etcdutl_hashes_the_writes_that_a_killed_member_has_only_in_its_log() {
+    for wal_dir in ["", "--wal-dir=wal"] {
+        let (mut server, ours) = (Server::alone(), fairlead());
+        server.flags += &format!(" {wal_dir}");
+        server.start(&ours).await;
+        populate(&server.client(), "/keys", true).await;
+        let expected = served(&server.client()).await;
+        server.stop(Signal::KILL).await;
+        let hashed = format!("{}, {}, {}\n", expected.hash, expected.revision, expected.compact_revision);
+        assert_eq!(server.etcdutl(&ours, &format!("hashkv data {wal_dir}")).await.unwrap(), hashed);
+        if !wal_dir.is_empty() {
+            assert!(server.etcdutl(&ours, "hashkv data").await.unwrap_err().contains("set the member's --wal-dir"));
+        }
     }
 }
