@@ -203,6 +203,11 @@ impl Context {
         self.with_caller(self.auth.resolve(&self.caller))
     }
 
+    /// The same caller, whom an earlier check has identified as `user`.
+    pub(super) fn for_user(&self, user: auth::Identity) -> Context {
+        self.with_caller(self.caller.verified(user))
+    }
+
     pub(super) fn with_caller(&self, caller: Credentials) -> Context {
         Context { shared: Arc::clone(&self.shared), caller, origin: self.origin.clone() }
     }

@@ -33,7 +33,7 @@ use super::sharing::Watching;
 use super::status::{NO_LEADER, STOPPED, WATCH_CANCELED};
 use crate::base::flow;
 use crate::base::planted::{self, Bug};
-use crate::state::auth::{Credentials, Identity};
+use crate::state::auth::Identity;
 use crate::state::watch::{Filters, KeyRange, Output, Refused, Spec, Stream};
 
 /// The id of responses that belong to no watcher.
@@ -318,7 +318,7 @@ impl Session {
             return true;
         }
         // A token expires under a healthy watch, so it counts only until its user is known.
-        let ctx = user.clone().map_or_else(|| self.ctx.clone(), |it| self.ctx.with_caller(Credentials::of_user(it)));
+        let ctx = user.clone().map_or_else(|| self.ctx.clone(), |it| self.ctx.for_user(it));
         let cancel_reason = match authorize(&ctx, key, range_end) {
             Ok(checked) => {
                 *user = checked.or(user.take());

@@ -180,6 +180,18 @@ async fn the_keys_of_a_lease_are_checked_without_listing_them() {
 }
 
 #[tokio::test]
+async fn a_password_change_ends_the_lasting_calls_of_a_login_and_not_those_of_a_certificate() {
+    let mut machine = Machine::enabled();
+    let (login, credentials) = machine.login().await;
+    machine.apply(&[login]);
+    let of_login = machine.auth.resolve(&machine.auth.resolve(&credentials));
+    let of_certificate = Credentials::default().verified(machine.identity("alice"));
+    assert_eq!(machine.auth.access(&of_login).err(), None);
+    machine.apply(&[machine.change("root", change_password())]);
+    assert_eq!([of_login, of_certificate].map(|it| machine.auth.access(&it).err()), [Some(Error::InvalidToken), None]);
+}
+
+#[tokio::test]
 async fn a_login_that_races_a_password_change_gives_no_token() {
     let mut machine = Machine::enabled();
     let (login, credentials) = machine.login().await;

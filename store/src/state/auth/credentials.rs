@@ -17,6 +17,8 @@ pub(crate) struct Credentials {
     certificate: Option<Arc<Certificate>>,
     /// In place of the others, once they have been verified.
     user: Option<Identity>,
+    /// Whether `user` has logged in with a password, and not with a certificate.
+    has_logged_in: bool,
 }
 
 impl Credentials {
@@ -28,20 +30,27 @@ impl Credentials {
             token,
             certificate: certificate.filter(|_| !headers.contains_key("grpcgateway-accept")).cloned(),
             user: None,
+            has_logged_in: false,
         }
     }
 
-    pub(crate) fn of_user(user: Identity) -> Credentials {
-        Credentials { user: Some(user), ..Credentials::default() }
+    /// These credentials, once they have been verified as those of `user`.
+    pub(crate) fn verified(&self, user: Identity) -> Credentials {
+        let has_logged_in = self.has_logged_in || self.token.is_some();
+        Credentials { user: Some(user), has_logged_in, ..Credentials::default() }
     }
 
     /// For what the store does on its own. While auth is on, root exists and may do everything.
     pub(crate) fn of_root() -> Credentials {
-        Credentials::of_user(Identity { name: Bytes::from_static(ROOT.as_bytes()), revision: u64::MAX })
+        Credentials::default().verified(Identity { name: Bytes::from_static(ROOT.as_bytes()), revision: u64::MAX })
     }
 
     pub(super) fn user(&self) -> Option<&Identity> {
         self.user.as_ref()
+    }
+
+    pub(super) fn has_logged_in(&self) -> bool {
+        self.has_logged_in
     }
 
     pub(super) fn token(&self) -> Option<&[u8]> {

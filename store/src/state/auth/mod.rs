@@ -148,7 +148,13 @@ impl Auth {
         let identity = match (credentials.token(), &self.0.provider) {
             _ if !state.enabled => None,
             _ if let Some(user) = credentials.user() => {
-                Some(state.has_same_user(user).then(|| current(user.name.clone())).ok_or(Error::PermissionDenied)?)
+                if !state.has_same_user(user) {
+                    return Err(Error::PermissionDenied);
+                }
+                if credentials.has_logged_in() && !state.has_same_password(user) {
+                    return Err(Error::InvalidToken);
+                }
+                Some(current(user.name.clone()))
             }
             (None, _) => credentials.common_name().filter(|_| self.0.common_name_is_user).map(current),
             (Some(_), Provider::Simple) => Some(current(token_user.ok_or(Error::InvalidToken)?)),
@@ -170,7 +176,7 @@ impl Auth {
         user.or_else(|| credentials.common_name().filter(|name| !name.is_empty()))
     }
 
-    /// For a call that lasts: credentials that name their user, so that they outlive a token and not the user's rights.
+    /// For a call that lasts: credentials that name their user, so that they outlive a token, and not the user's rights or password.
     pub(crate) fn resolve(&self, credentials: &Credentials) -> Credentials {
         // A JWT that a change has outdated serves only for administration.
         let is_current = |access: &Access| access.first_unreadable(&Bytes::new()).is_ok() || !access.is_limited();
@@ -178,7 +184,7 @@ impl Auth {
             .ok()
             .filter(is_current)
             .and_then(Access::into_identity)
-            .map_or_else(|| credentials.clone(), Credentials::of_user)
+            .map_or_else(|| credentials.clone(), |user| credentials.verified(user))
     }
 
     /// Follows a jump of the store's revision.

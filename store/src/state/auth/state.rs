@@ -127,6 +127,11 @@ impl State {
         self.users.contains_key(&identity.name) && self.since_of(&identity.name).created <= identity.revision
     }
 
+    /// Whether the user still has the password that it had at the identity's revision.
+    pub(super) fn has_same_password(&self, identity: &Identity) -> bool {
+        self.since_of(&identity.name).password <= identity.revision
+    }
+
     /// Whether a token of this identity comes from this history, and from its user's present password.
     pub(super) fn honours(&self, token: &Identity) -> bool {
         self.users.contains_key(&token.name)

@@ -94,6 +94,26 @@ async fn a_watch_and_an_observer_outlive_their_token_and_not_their_rights() {
 }
 
 #[tokio::test]
+async fn a_watch_and_an_observer_end_with_their_password() {
+    for flags in [String::new(), jwt()] {
+        let (_node, anonymous) = start(&flags).await;
+        let alice = anonymous.alice().await;
+        let mut observer = alice.stream("Election/Observe", &[name("app/e")]).await.unwrap();
+        let mut watch =
+            alice.stream("Watch/Watch", &[message().nested(1, "create_request", key("app/e/k"))]).await.unwrap();
+        next(&mut watch).await;
+        for (user, expected) in [("root", "the value"), ("alice", "invalid auth token")] {
+            as_root(&anonymous, "Auth/UserChangePassword", password(user, ROOT_PASSWORD)).await;
+            as_root(&anonymous, "KV/Put", put("app/e/k")).await;
+            let (watched, observed) = (next(&mut watch).await, next(&mut observer).await);
+            assert!(watched.contains(expected), "{flags}: {watched}");
+            // As in etcd, the stream of an observer ends without an error.
+            assert_eq!(observed.contains("the value"), user == "root", "{flags}: {observed}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_waiter_outlives_its_token_and_a_revoked_one_leaves_no_key() {
     for revocation in revocations().into_iter().chain([Vec::new()]) {
         let (_node, anonymous) = start("--auth-token-ttl=2").await;
