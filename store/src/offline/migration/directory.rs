@@ -87,14 +87,22 @@ fn import(layout: &Layout, config: &Config, engine: OpenEngine) -> Result<(), Er
     Ok(())
 }
 
-/// An import of what `back-to-etcd` has left would be a member of neither cluster, and would end the way to cancel.
-fn check_not_switched(layout: &Layout, wal_dir: &Path, newest: &Path) -> Result<(), Error> {
+/// Rejects a directory that `back-to-etcd` has switched. Before etcd has served, an import would be a member of neither cluster, and
+/// would end the way to cancel. Afterwards, a unit that was left enabled would take the member from etcd's cluster.
+pub(super) fn check_not_switched(layout: &Layout, wal_dir: &Path, newest: &Path) -> Result<(), Error> {
     let is_switched = newest.ends_with(fairlead_etcdfile::seed::WAL_NAME)
         && is_ours(&layout.root.join(crate::state::data_dir::SWITCHED));
     if is_switched && Wal::open(wal_dir)?.last_index() == 0 {
         let remedy = "start etcd on it, or give it back to Fairlead with `back-to-etcd --cancel --data-dir`";
         return Err(Error::Invalid(format!(
             "this directory was switched to etcd, which has not served from it; {remedy}"
+        )));
+    }
+    let manifest = layout.member.join(super::staged::MANIFEST);
+    if is_present(&manifest) {
+        return Err(Error::Invalid(format!(
+            "this directory has gone back to etcd, so nothing was changed; to move to Fairlead again, delete {}",
+            manifest.display()
         )));
     }
     Ok(())

@@ -15,7 +15,7 @@ pub(crate) const NAME: &str = "member.for-etcd";
 /// Its name while it is incomplete.
 pub(crate) const PART: &str = "member.for-etcd.part";
 
-const MANIFEST: &str = "FROM-FAIRLEAD";
+pub(super) const MANIFEST: &str = "FROM-FAIRLEAD";
 
 /// Which member wrote the directory, under which fence.
 #[derive(Clone, Debug, Serialize, Deserialize)]

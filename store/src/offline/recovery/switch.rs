@@ -85,7 +85,7 @@ pub fn undo_switch(data_dir: &Path, wal_dir: Option<&Path>, on_step: OnStep<'_>)
         Some(wal) if has_served(&wal) => {
             return refuse(
                 "etcd has had a leader since the switch, so it may have acknowledged writes that Fairlead lacks. To return to \
-                 Fairlead with those, start Fairlead on etcd's directories, which imports them",
+                 Fairlead with those, delete member/FROM-FAIRLEAD in etcd's directories, and start Fairlead, which imports them",
             );
         }
         None if !is_present(&guard) => return refuse(format!("etcd's WAL is missing in {}", switch.wal().display())),

@@ -15,7 +15,7 @@ use super::copy::{between_commits, copy};
 use super::tip::Tip;
 use crate::base::config::Config;
 use crate::offline::migration::backend::{Backend, Check};
-use crate::offline::migration::directory::{failed, find_wal};
+use crate::offline::migration::directory::{check_not_switched, failed, find_wal};
 use crate::offline::migration::entries::Converter;
 use crate::offline::migration::layout::{Layout, Pending};
 use crate::offline::migration::replica::{Provenance, digest};
@@ -101,7 +101,8 @@ pub fn import_ahead(config: &Config, stop: &CancellationToken) -> io::Result<()>
         return Err(io::Error::other(format!("{root} belongs to user {owner}; run this as that user")));
     }
     layout.check().map_err(io::Error::other)?;
-    let wal_dir = find_wal(&layout).map_err(io::Error::other)?.0;
+    let (wal_dir, newest) = find_wal(&layout).map_err(io::Error::other)?;
+    check_not_switched(&layout, &wal_dir, &newest).map_err(io::Error::other)?;
     let ahead = Ahead::create(&layout.root).map_err(io::Error::other)?;
     let supervisor = Arc::new(Supervisor { layout, database, ahead, stop: stop.clone(), end: OnceLock::new() });
     let follower = Follower {

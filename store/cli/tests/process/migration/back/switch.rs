@@ -101,6 +101,9 @@ async fn imported_member_goes_back_and_forth(has_wal_dir: bool) {
     server.fails(&etcd).await;
     on_member(&server, "").await.unwrap();
     assert!(server.fails(&fairlead()).await.contains("was switched to etcd, which has not served"));
+    let ahead =
+        async |server: &Server| output(&mut server.command_as(crate::PROGRAM.as_ref(), Some("import-ahead"))).await;
+    assert_fails(ahead(&server).await, "which has not served");
     server.start(&etcd).await;
     assert_eq!(served(&server.client()).await, expected);
     server.client().put(kv::put("/in-etcd", "")).await.unwrap();
@@ -108,8 +111,11 @@ async fn imported_member_goes_back_and_forth(has_wal_dir: bool) {
     assert_fails(on_member(&server, "--cancel").await, "etcd is running");
     server.stop(Signal::KILL).await;
     assert_fails(on_member(&server, "--cancel").await, "etcd has had a leader");
-    // A repeated command changes nothing, and the way to Fairlead is an import again.
+    // A repeated command changes nothing, and the way to Fairlead is an import again, which no mere restart begins.
     on_member(&server, "").await.unwrap();
+    assert!(server.fails(&fairlead()).await.contains("has gone back to etcd"));
+    assert_fails(ahead(&server).await, "member/FROM-FAIRLEAD");
+    std::fs::remove_file(data.join("member/FROM-FAIRLEAD")).unwrap();
     server.start(&fairlead()).await;
     assert_eq!(served(&server.client()).await, expected);
     on_cluster(&server, "--yes").await.unwrap();
