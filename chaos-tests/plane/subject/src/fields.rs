@@ -1,6 +1,7 @@
 //! An object as a flat map from field paths to values, with what differs from run to run taken out.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::LazyLock;
 
 use fairlead_api::json;
@@ -56,6 +57,16 @@ pub(crate) fn scrub(text: &str) -> String {
     VOLATILE.replace_all(text, placeholder).into_owned()
 }
 
+/// What a report may show of a field. A Secret's values become digests, which are equal for equal values within this process.
+/// Their key is random, so that a reader of the report cannot test guesses.
+pub(crate) fn masked(object: &Object, path: &str, value: String) -> String {
+    static KEY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+    let is_secret = object.kind.group.is_empty()
+        && object.kind.kind == "Secret"
+        && ["data.", "stringData.", "metadata.annotations."].iter().any(|prefix| path.starts_with(prefix));
+    if is_secret { format!("<secret {:016x}>", KEY.hash_one(&value)) } else { value }
+}
+
 /// All fields of an object. Empty lists and maps have none.
 pub(crate) fn flatten(object: &Object) -> Fields {
     let mut fields = Fields::new();
@@ -95,7 +106,7 @@ pub(crate) fn comparable(object: &Object, ignore: &[Ignore]) -> Fields {
             && !prefixes.iter().any(|prefix| path.starts_with(prefix))
     };
     let fields = flatten(object).into_iter().filter(|(path, _)| is_compared(path));
-    fields.map(|(path, value)| (scrub(&path), scrub(&value))).collect()
+    fields.map(|(path, value)| (scrub(&path), masked(object, &path, scrub(&value)))).collect()
 }
 
 #[cfg(test)]
@@ -120,5 +131,20 @@ mod tests {
             comparable(&object.unwrap(), &ignore),
             expected.map(|(path, value)| (path.into(), value.into())).into()
         );
+    }
+
+    #[test]
+    fn a_secrets_values_are_compared_and_not_shown() {
+        let fields = |value: &str| {
+            let secret = serde_json::json!({"apiVersion": "v1", "kind": "Secret", "type": "Opaque",
+                "metadata": {"name": "a", "annotations": {"copy": value}}, "data": {"password": value}});
+            comparable(&fairlead_plane_proxy::decode(secret.to_string().as_bytes()).unwrap(), &[])
+        };
+        let (one, other) = (fields("aHVudGVy"), fields("b3RoZXJz"));
+        assert_eq!(one, fields("aHVudGVy"));
+        assert_eq!(one["type"], r#""Opaque""#);
+        for path in ["data.password", "metadata.annotations.copy"] {
+            assert!(one[path] != other[path] && !one[path].contains("aHVudGVy"), "{one:?}");
+        }
     }
 }

@@ -145,7 +145,9 @@ pub(crate) fn unmet(state: &State, selection: &Selection, condition: &Condition)
         match condition.fields.iter().find(differs) {
             None => matching += 1,
             Some((path, wanted)) => {
-                let found = fields.get(path).map_or("not set", String::as_str);
+                let shown = |value: String| fields::masked(object, path, value);
+                let found = fields.get(path).cloned().map_or_else(|| "not set".to_owned(), shown);
+                let wanted = shown(wanted.to_string());
                 example = format!("; {path} of {} is {found}, not {wanted}", object.name());
             }
         }
