@@ -22,7 +22,7 @@ pub(crate) struct Args {
     /// The port on 127.0.0.1. Default: a free one.
     #[arg(long)]
     port: Option<u16>,
-    /// Reject every action, terminals included.
+    /// Reject every action, terminals included, and keep Secrets masked.
     #[arg(long)]
     read_only: bool,
     /// Let each tab switch to any context of the kubeconfig. The access token then opens them all.

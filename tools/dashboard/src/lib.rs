@@ -43,7 +43,7 @@ pub struct Settings {
     pub store: Option<Store>,
     /// The processes of `fairlead demo`.
     pub demo: Option<Arc<Demo>>,
-    /// Whether to reject every action, terminals included.
+    /// Whether to reject every action, terminals included, and to keep Secrets masked.
     pub read_only: bool,
     /// Whether a tab may switch to the other contexts of the cluster's kubeconfig.
     pub all_contexts: bool,

@@ -91,7 +91,7 @@ pub(crate) fn toggle(view: &View, name: &str, switch_on: &str, switch_off: &str)
 }
 
 pub(crate) fn reveal(view: &View) -> Html {
-    toggle(view, "reveal", "Reveal secret values", "Hide secret values")
+    html! { @if !view.settings.read_only { (toggle(view, "reveal", "Reveal secret values", "Hide secret values")) } }
 }
 
 pub(crate) fn clip(text: &str, characters_max: usize) -> Cow<'_, str> {

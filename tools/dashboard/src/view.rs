@@ -79,7 +79,10 @@ impl View {
         produce: fn(&View) -> BoxFuture<'_, ()>,
     ) -> Body {
         let (events, receiver) = mpsc::channel(1);
-        let (path, parameters) = (path.to_owned(), form_urlencoded::parse(query).into_owned().collect());
+        // A Secret can hold a credential with which its reader could write.
+        let is_allowed = |(name, _): &(String, String)| !settings.read_only || name != "reveal";
+        let parameters = form_urlencoded::parse(query).into_owned().filter(is_allowed).collect();
+        let path = path.to_owned();
         let (stalled, sent, hasher, vitals) = Default::default();
         let view = View { settings, other, path, parameters, events, stalled, sent, hasher, vitals };
         let task = fairlead_task::spawn(async move {
@@ -250,5 +253,20 @@ mod tests {
             body.collect().await.unwrap().to_bytes(),
             "data: {\"do\":\"append\",\"id\":\"lines\",\"html\":\"x\"}\n\n"
         );
+    }
+
+    #[tokio::test]
+    async fn a_read_only_view_neither_reveals_secrets_nor_offers_to() {
+        for read_only in [false, true] {
+            let settings = Arc::new(Settings { read_only, ..Settings::default() });
+            let body = View::stream(settings, None, "/", b"reveal=1&%72eveal=1", |view| {
+                Box::pin(async move {
+                    let html = format!("{} {}", view.has("reveal"), crate::ui::reveal(view).into_string());
+                    view.send(&Event::Set { id: "main", html: &html }).await;
+                })
+            });
+            let sent = String::from_utf8(body.collect().await.unwrap().to_bytes().to_vec()).unwrap();
+            assert_eq!([sent.contains("true"), sent.contains("secret values")], [!read_only; 2], "{sent}");
+        }
     }
 }
