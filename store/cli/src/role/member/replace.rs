@@ -47,6 +47,9 @@ pub(crate) struct Args {
     /// Continue although the cluster has no such member.
     #[arg(long)]
     already_removed: bool,
+    /// The members' --max-learners. The successor begins as a learner.
+    #[arg(long, value_name = "N", default_value = "1")]
+    max_learners: std::num::NonZeroUsize,
     /// Time limit of the whole replacement.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = time_limit)]
     timeout: Duration,
@@ -111,6 +114,7 @@ pub(super) async fn run(args: &Args) -> anyhow::Result<()> {
     };
     if let Some(old) = old {
         plan::check_removal(&survey.members, old).context("nothing was changed")?;
+        plan::check_learners(&survey.members, old, args.max_learners.get()).context("nothing was changed")?;
         if let Some(path) = &args.env_file {
             let opened = std::fs::File::options().create(true).append(true).open(path);
             opened.with_context(|| format!("nothing was changed: cannot write {}", path.display()))?;

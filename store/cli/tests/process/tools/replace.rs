@@ -94,3 +94,18 @@ async fn a_healthy_leader_is_replaced_by_its_id_with_a_login() {
     assert!(added.status == Some(0) && added.stdout.starts_with("ETCD_NAME=\"new\"\n"), "{added:?}");
     assert!(added.stderr.contains(&format!("({leader:x})")) && !added.stderr.contains("secret"), "{added:?}");
 }
+
+#[tokio::test]
+async fn a_voter_stays_if_its_successor_would_be_one_learner_too_many() {
+    let mut nodes = cluster::<2>();
+    nodes.iter_mut().for_each(|node| node.add("--max-learners=2 --strict-reconfig-check=false"));
+    super::start_all(&mut nodes).await;
+    let client = nodes[0].client();
+    client.member_add(vec![super::unused_url()], true).await.unwrap();
+    let before = client.member_list(true).await.unwrap().members;
+    let endpoints = url(nodes[0].client_port);
+    let line = format!("member replace m1 --peer-urls={} --no-wait --endpoints={endpoints}", super::unused_url());
+    super::run(&nodes[0], &line, 1, "Promote or remove a learner").await;
+    assert_eq!(client.member_list(true).await.unwrap().members.len(), before.len());
+    super::run(&nodes[0], &format!("{line} --max-learners=2"), 0, "added learner").await;
+}
