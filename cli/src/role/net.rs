@@ -19,6 +19,7 @@ use super::process::{exit_code, runtime};
 
 const REQUESTS_AT_ONCE: usize = 16;
 const RESPOND_WITHIN: Duration = Duration::from_secs(10);
+const NO_REPORT: &str = "only Fairlead's node agent reports its network";
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -28,7 +29,7 @@ pub(crate) enum Command {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatusArgs {
-    /// The nodes to show. Default: all.
+    /// The nodes to show. Default: all but those with another kubelet than Fairlead's node agent.
     #[arg(value_name = "NODE")]
     nodes: Vec<String>,
     /// The output format.
@@ -48,7 +49,10 @@ async fn status(args: &StatusArgs) -> anyhow::Result<u8> {
     let mut names = args.nodes.clone();
     if names.is_empty() {
         let nodes = api.list(&ListOptions::default()).await.context("cannot list the nodes")?;
-        names.extend(nodes.iter().map(|node| node.name().to_owned()));
+        let (others, ours): (Vec<&Node>, Vec<&Node>) = nodes.iter().partition(|node| runs_other_kubelet(node));
+        others.iter().for_each(|node| eprintln!("{} is left out: {NO_REPORT}", node.name()));
+        anyhow::ensure!(others.is_empty() || !ours.is_empty(), "no node runs Fairlead's node agent");
+        names.extend(ours.iter().map(|node| node.name().to_owned()));
     }
     let reports = futures::stream::iter(names).map(|name| async {
         let status = fetch(&api, &name).await.unwrap_or_else(|error| Status {
@@ -66,6 +70,12 @@ async fn status(args: &StatusArgs) -> anyhow::Result<u8> {
     Ok(u8::from(!reports.values().all(is_well)))
 }
 
+/// A node that has reported no version yet may be ours.
+fn runs_other_kubelet(node: &Node) -> bool {
+    let version = node.status().node_info().kubelet_version();
+    !version.is_empty() && !version.contains("+fairlead")
+}
+
 /// Pods reach only the nodes with the same backend, which no node can see by itself.
 fn compare_backends(reports: &mut BTreeMap<String, Status>) {
     let mut known = reports.iter_mut().filter(|(_, status)| !["", "none"].contains(&status.backend.as_str()));
@@ -77,7 +87,14 @@ fn compare_backends(reports: &mut BTreeMap<String, Status>) {
 }
 
 async fn fetch(api: &Api<Node>, name: &str) -> Result<Status, String> {
-    let response = api.untyped().subresource("proxy/network").get(name).await.map_err(|error| chain(&error))?;
+    let response = match api.untyped().subresource("proxy/network").get(name).await {
+        Ok(response) => response,
+        Err(error) if error.is_not_found() => {
+            let is_other = api.get(name).await.is_ok_and(|node| node.as_ref().is_some_and(runs_other_kubelet));
+            return Err(if is_other { format!("it runs another kubelet, and {NO_REPORT}") } else { chain(&error) });
+        }
+        Err(error) => return Err(chain(&error)),
+    };
     let mut json = Vec::new();
     fairlead_api::json::encode_value(&mut json, response.fields.get("status").ok_or("its response has no status")?);
     serde_json::from_slice(&json).map_err(|error| format!("cannot read its response: {error}"))
@@ -116,4 +133,18 @@ fn cell(text: &str) -> String {
 
 fn table(rows: &[Vec<String>]) -> String {
     super::report::aligned(rows, 3, usize::MAX).map(|line| line + "\n").collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_node_that_reports_another_version_runs_another_kubelet() {
+        for (version, expected) in [("v1.34.3", true), ("v1.34.4+fairlead-0.6.0", false), ("", false)] {
+            let mut node = Node::default();
+            node.status_mut().node_info_mut().set_kubelet_version(version);
+            assert_eq!(runs_other_kubelet(&node), expected, "{version}");
+        }
+    }
 }
