@@ -214,6 +214,9 @@ impl Session<'_> {
                 biased;
                 () = shared.stopping.cancelled() => {}
                 () = self.console.interrupted().cancelled() => shared.stop("it was interrupted"),
+                () = self.found_absent(&shared) => {
+                    shared.stop("something has removed the trial's member, or the cluster was founded again");
+                }
                 ended = AssertUnwindSafe(observer.observe(applier)).catch_unwind() => match ended {
                     Ok(Ok(())) => {}
                     Ok(Err(reason)) => shared.stop(reason),
@@ -243,6 +246,15 @@ impl Session<'_> {
             ));
         }
         report
+    }
+
+    /// Returns only if the cluster's members are listed without the trial's. A cluster that was founded again with the same ID
+    /// never calls that member, and does not know it as a removed one either.
+    async fn found_absent(&self, shared: &Shared) {
+        let listed = self.etcd.list(shared.cluster).await;
+        if !listed.is_ok_and(|(members, _)| members.iter().all(|member| member.id != shared.id)) {
+            std::future::pending::<()>().await;
+        }
     }
 
     /// A conversion that is still running can create a file while its directory is deleted.

@@ -123,6 +123,25 @@ async fn trial_is_inconclusive_when_etcd_skips_a_permission_check_during_an_alar
 }
 
 #[tokio::test]
+async fn trial_that_resumes_in_a_cluster_that_was_founded_again_says_so() {
+    let Some(etcd) = real_etcd() else { return };
+    let (mut members, place) = (Server::cluster(3), Server::alone());
+    start_all(&mut members, &etcd).await;
+    enable_auth(&members[0].client()).await;
+    let mut killed = Trial::start(&members[0], &place, "--yes", None);
+    killed.shown("equal on 3 members").await;
+    killed.process.kill().await.unwrap();
+    for member in &mut members {
+        member.stop(Signal::KILL).await;
+        std::fs::remove_dir_all(member.path("data")).unwrap();
+    }
+    start_all(&mut members, &etcd).await;
+    enable_auth(&members[0].client()).await;
+    Trial::start(&members[0], &place, "", None).ends(3, "the cluster was founded again").await;
+    assert_eq!(place.path("trial.etcd").read_dir().unwrap().count(), 0);
+}
+
+#[tokio::test]
 async fn trial_adds_no_learner_to_a_cluster_that_has_moved() {
     let (mut members, place) = (Server::cluster(3), Server::alone());
     start_all(&mut members, &fairlead()).await;
