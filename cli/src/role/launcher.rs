@@ -19,7 +19,7 @@ use super::process::{exit_code, logging, runtime};
 use crate::systemd::notify_ready;
 use crate::telemetry;
 
-/// Time to stop all components, one after the other.
+/// Time to stop all components, one after the other, beside the apiserver's shutdown delay.
 const SHUTDOWN_WITHIN: Duration = Duration::from_secs(45);
 /// That of Guaranteed pods, and of kubeadm's control plane.
 const OOM_SCORE_ADJ: &str = "-997";
@@ -40,11 +40,12 @@ pub(crate) fn with_config_file(arguments: Vec<OsString>) -> Result<Vec<OsString>
 }
 
 pub(crate) fn server(options: &ServerOptions) -> ExitCode {
-    exit_code(launch(async |stop| run_server(options, stop, notify_ready()).await))
+    let within = SHUTDOWN_WITHIN.saturating_add(options.shutdown_delay());
+    exit_code(launch(within, async |stop| run_server(options, stop, notify_ready()).await))
 }
 
 pub(crate) fn agent(options: &AgentOptions) -> ExitCode {
-    exit_code(launch(async |stop| run_agent(options, stop, notify_ready()).await))
+    exit_code(launch(SHUTDOWN_WITHIN, async |stop| run_agent(options, stop, notify_ready()).await))
 }
 
 pub(crate) fn admin(command: &AdminCommand) -> ExitCode {
@@ -70,7 +71,7 @@ fn lower_oom_score() -> std::io::Result<()> {
     if std::fs::read_to_string(FILE)?.trim() == "0" { std::fs::write(FILE, OOM_SCORE_ADJ) } else { Ok(()) }
 }
 
-fn launch(run: impl AsyncFnOnce(&CancellationToken) -> Result<(), Error>) -> anyhow::Result<u8> {
+fn launch(stop_within: Duration, run: impl AsyncFnOnce(&CancellationToken) -> Result<(), Error>) -> anyhow::Result<u8> {
     component::start_logging(0, false, &[])?;
     if let Err(error) = lower_oom_score() {
         tracing::info!(%error, "cannot protect the components from the OOM killer");
@@ -81,5 +82,5 @@ fn launch(run: impl AsyncFnOnce(&CancellationToken) -> Result<(), Error>) -> any
     }
     // The launcher must start its children from the main thread.
     let runtime = component::local_runtime()?;
-    component::run_until_signal(runtime, SHUTDOWN_WITHIN, async |stop| run(&stop).await).map(|_| 0)
+    component::run_until_signal(runtime, stop_within, async |stop| run(&stop).await).map(|_| 0)
 }

@@ -241,6 +241,13 @@ impl ServerOptions {
         Extra(lists.concat())
     }
 
+    /// The `--shutdown-delay-duration` that the operator has given the apiserver, by which a stop of the server takes longer.
+    #[must_use]
+    pub fn shutdown_delay(&self) -> Duration {
+        let delay = self.extra(Component::Apiserver).value("shutdown-delay-duration");
+        delay.and_then(|delay| fairlead_gocompat::parse_duration(&delay).ok()).unwrap_or_default()
+    }
+
     pub(crate) fn agent_token(&self) -> Result<Option<Token>> {
         warn_if_visible("--agent-token", "--agent-token-file");
         let text = self.agent_token_file.as_ref().map(read_token).transpose()?.or_else(|| self.agent_token.clone());
@@ -312,6 +319,13 @@ mod tests {
         pub(crate) fn of_line(line: &str) -> ServerOptions {
             let matches = ServerOptions::augment_args(clap::Command::new("server")).get_matches_from(line.split(' '));
             ServerOptions::from_arg_matches(&matches).unwrap()
+        }
+    }
+
+    #[test]
+    fn the_shutdown_delay_is_the_apiservers() {
+        for (flags, seconds) in [("--kube-apiserver-arg=shutdown-delay-duration=1m", 60), ("--disable-agent", 0)] {
+            assert_eq!(ServerOptions::of_line(&format!("server {flags}")).shutdown_delay().as_secs(), seconds);
         }
     }
 
