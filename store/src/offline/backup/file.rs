@@ -40,8 +40,7 @@ pub fn status(path: &Path, progress: Option<Progress>) -> Result<Status, Error> 
     let copy = is_stream.then(|| copy_of(path)).transpose().map_err(|error| unusable(path)(error.into()))?;
     let file = copy.as_ref().map_or(path, |copy| copy.path());
     if migration::is_database(file) {
-        let status = migration::inspect(file, Digest::IfPresent, progress).and_then(|found| found.status(progress));
-        return status.map(Status::Etcd).map_err(unusable(path));
+        return migration::status(file, progress).map(Status::Etcd).map_err(unusable(path));
     }
     snapshot_file::verify_contents(file).map(Status::Fairlead)
 }

@@ -2,15 +2,15 @@
 //!
 //! Beyond etcdutl, it verifies the SHA-256, that every version decodes, and that no revision above the compact revision is missing.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::fs::File;
+use std::hash::{BuildHasher as _, RandomState};
 use std::path::Path;
 
 use bytes::Bytes;
 use fairlead_etcdfile::digest;
 use fairlead_proto::etcd::mvccpb::KeyValue;
 use prost::Message;
-use sha2::{Digest as _, Sha256};
 
 use super::backend::Backend;
 use super::progress::Meter;
@@ -19,7 +19,7 @@ use crate::state::mvcc::{Jumps, Revision};
 use crate::state::snapshot_file::{AppliedId, FamilyCount, Header, Summary};
 use crate::storage::engine::Family;
 
-/// Live keys are counted in one pass for each this many versions.
+/// So many live keys are counted while the file is verified. More take a further pass for each this many versions.
 const VERSIONS_PER_PASS: u64 = 2_000_000;
 
 /// What to do about the SHA-256 at the end of a file.
@@ -53,13 +53,34 @@ pub(crate) struct Inspected {
     pub(crate) summary: Summary,
     records: u64,
     last_revision: i64,
+    /// If they were wanted, and few enough.
+    live_keys: Option<u64>,
 }
 
 pub(crate) fn inspect(path: &Path, digest: Digest, progress: Option<Progress>) -> Result<Inspected, Error> {
-    let mut backend = Backend::open(path)?;
-    let (file_bytes, sha256) = check_digest(path, digest, progress)?;
+    verify(path, digest, progress, false)
+}
+
+/// Verifies the file, and returns what etcdutl reports about it.
+pub(crate) fn status(path: &Path, progress: Option<Progress>) -> Result<DatabaseStatus, Error> {
+    verify(path, Digest::IfPresent, progress, true)?.status(progress)
+}
+
+/// The SHA-256 is computed beside the rest. If it is wrong, that is the error, because it explains any other.
+fn verify(path: &Path, digest: Digest, progress: Option<Progress>, counts_keys: bool) -> Result<Inspected, Error> {
+    let backend = Backend::open(path)?;
+    std::thread::scope(|scope| {
+        let digest = std::thread::Builder::new().spawn_scoped(scope, || check_digest(path, digest, progress))?;
+        let contents = check_contents(backend, progress, counts_keys);
+        let (file_bytes, sha256) = digest.join().expect("hashing a file does not panic")?;
+        contents.map(|found| Inspected { summary: Summary { file_bytes, sha256, ..found.summary }, ..found })
+    })
+}
+
+fn check_contents(mut backend: Backend, progress: Option<Progress>, counts_keys: bool) -> Result<Inspected, Error> {
     let mut meter = Meter::new(progress, "verifying the contents", backend.size());
-    let mut history = History { compacted: backend.compact_revision, jumps: backend.jumps.clone(), last: None };
+    let live = (counts_keys && backend.storage_version.is_some()).then(LiveKeys::default);
+    let mut history = History { compacted: backend.compact_revision, jumps: backend.jumps.clone(), last: None, live };
     let (mut hash, mut records, mut families) = (0, 0, Vec::new());
     for bucket in backend.buckets.clone() {
         hash = crc32c::crc32c_append(hash, &bucket.name);
@@ -76,8 +97,9 @@ pub(crate) fn inspect(path: &Path, digest: Digest, progress: Option<Progress>) -
     }
     let applied = backend.consistent_index.checked_sub(1).map(|index| AppliedId { term: backend.term, index });
     let header = Header { cluster: 0, member: None, applied, revision: history.revision(), membership: Bytes::new() };
-    let summary = Summary { header, families, hash, file_bytes, sha256 };
-    Ok(Inspected { backend, summary, records, last_revision: history.last.map_or(0, |last| last.main) })
+    let summary = Summary { header, families, hash, file_bytes: 0, sha256: [0; 32] };
+    let (last_revision, live_keys) = (history.last.map_or(0, |last| last.main), history.live.map(|live| live.len()));
+    Ok(Inspected { backend, summary, records, last_revision, live_keys })
 }
 
 /// The file's size, and its digest if that was verified.
@@ -96,10 +118,33 @@ fn check_digest(path: &Path, digest: Digest, progress: Option<Progress>) -> Resu
     }
 }
 
+/// The keys that exist after a sequence of changes, as fingerprints of 128 bits.
+#[derive(Default)]
+struct LiveKeys {
+    hashers: [RandomState; 2],
+    fingerprints: HashSet<[u64; 2]>,
+}
+
+impl LiveKeys {
+    fn change(&mut self, key: &[u8], is_tombstone: bool) {
+        let fingerprint = self.hashers.each_ref().map(|hasher| hasher.hash_one(key));
+        if is_tombstone {
+            self.fingerprints.remove(&fingerprint);
+        } else {
+            self.fingerprints.insert(fingerprint);
+        }
+    }
+
+    fn len(&self) -> u64 {
+        self.fingerprints.len() as u64
+    }
+}
+
 struct History {
     compacted: i64,
     jumps: Jumps,
     last: Option<Revision>,
+    live: Option<LiveKeys>,
 }
 
 impl History {
@@ -110,6 +155,9 @@ impl History {
     fn check(&mut self, key: &[u8], value: Bytes) -> Result<(), Error> {
         let malformed = || Error::malformed(buckets::KEY, key);
         let (at, tombstone) = buckets::parse_revision_key(key).ok_or_else(malformed)?;
+        if value.is_empty() {
+            self.count(b"", tombstone);
+        }
         if value.is_empty() && self.jumps.last_end() == Some(at.main) && at.main == self.revision() {
             // This record only states the revision.
             self.last = Some(at);
@@ -131,9 +179,16 @@ impl History {
         }
         let version = KeyValue::decode(value).map_err(|_| malformed())?;
         if version.key.is_empty() || (!tombstone && version.mod_revision != at.main) {
-            Err(malformed())
-        } else {
-            Ok(())
+            return Err(malformed());
+        }
+        self.count(&version.key, tombstone);
+        Ok(())
+    }
+
+    fn count(&mut self, key: &[u8], is_tombstone: bool) {
+        self.live.take_if(|live| live.len() >= VERSIONS_PER_PASS);
+        if let Some(live) = &mut self.live {
+            live.change(key, is_tombstone);
         }
     }
 }
@@ -165,7 +220,11 @@ impl Inspected {
     pub(crate) fn status(mut self, progress: Option<Progress>) -> Result<DatabaseStatus, Error> {
         let version = self.backend.storage_version.clone();
         let passes = self.summary.records_of(Family::History).div_ceil(VERSIONS_PER_PASS);
-        let total_keys = if version.is_some() { self.live_keys(passes, progress)? } else { self.records };
+        let total_keys = match self.live_keys {
+            _ if version.is_none() => self.records,
+            Some(counted) => counted,
+            None => self.live_keys(passes, progress)?,
+        };
         let (hash, total_size) = (self.summary.hash, self.backend.size());
         Ok(DatabaseStatus { hash, revision: self.last_revision, total_keys, total_size, version })
     }
@@ -174,21 +233,15 @@ impl Inspected {
     pub(super) fn live_keys(&mut self, passes: u64, progress: Option<Progress>) -> Result<u64, Error> {
         let (mut total, mut meter) = (0, Meter::new(progress, "counting the keys", passes));
         for pass in 0..passes {
-            let mut live = BTreeSet::new();
+            let mut live = LiveKeys::default();
             self.backend.scan(buckets::KEY, |row, value| {
                 let key = KeyValue::decode(value).map_err(|_| Error::malformed(buckets::KEY, &row))?.key;
                 if u64::from(crc32c::crc32c(&key)) % passes == pass {
-                    let fingerprint: [u8; 16] = Sha256::digest(&key)[..16].try_into().expect("SHA-256 has 32 bytes");
-                    let is_tombstone = buckets::parse_revision_key(&row).is_some_and(|(_, tombstone)| tombstone);
-                    if is_tombstone {
-                        live.remove(&fingerprint)
-                    } else {
-                        live.insert(fingerprint)
-                    };
+                    live.change(&key, buckets::parse_revision_key(&row).is_some_and(|(_, tombstone)| tombstone));
                 }
                 Ok(())
             })?;
-            total += live.len() as u64;
+            total += live.len();
             meter.update(pass + 1);
         }
         Ok(total)

@@ -42,7 +42,7 @@ pub(crate) use backend::is_database;
 pub(crate) use directory::import_data_dir;
 pub(crate) use export::{EtcdCluster, StreamedExport, database_bytes, export, export_snap_dir};
 pub use inspect::DatabaseStatus;
-pub(crate) use inspect::{Digest, inspect, scan_changes};
+pub(crate) use inspect::{Digest, inspect, scan_changes, status};
 pub(crate) use layout::is_original;
 pub(crate) use load::{ENDED_LEASE_TTL, load_for_replay, load_snapshot, load_until};
 pub use offline::{data_dir_of, defragment, hash_kv};

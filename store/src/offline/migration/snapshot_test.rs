@@ -197,6 +197,7 @@ fn status_counts_live_keys_from_storage_version_3_6_on() {
     let status = inspected().status(None).unwrap();
     assert_eq!((status.total_keys, status.version.as_deref()), (3, Some("3.6.0")));
     assert_eq!(inspected().live_keys(5, None).unwrap(), 3);
+    assert_eq!(super::status(&case.path, None).unwrap(), status, "counted while it is verified");
 }
 
 #[test]
