@@ -13,6 +13,7 @@ use futures::future::{BoxFuture, MaybeDone, join_all};
 use futures::stream::{BoxStream, FuturesOrdered};
 use futures::{FutureExt, Stream as Items, StreamExt, TryStreamExt, stream};
 use pb::lease_server::Lease;
+use prost::Message as _;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -146,18 +147,23 @@ impl Lease for LeaseService {
         &self,
         request: Request<pb::LeaseTimeToLiveRequest>,
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
-        self.for_caller(&request).time_to_live(request.into_inner()).await.map(Response::new)
+        let call = self.for_caller(&request);
+        let response = call.time_to_live(request.into_inner()).await?;
+        Ok(call.ctx.until_sent(flow::LEASES, response.encoded_len(), Response::new(response)))
     }
 
     async fn lease_leases(
         &self,
         request: Request<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
+        let caller = self.ctx.for_caller(&request);
+        caller.room_to_respond(&flow::LEASES).await;
         let ids = self.ctx.leases.ids_by_expiry();
-        check_keys(&self.ctx.for_caller(&request), &ids, Access::first_unreadable).await?;
+        check_keys(&caller, &ids, Access::first_unreadable).await?;
         let leases = ids.into_iter().map(|id| pb::LeaseStatus { id }).collect();
         let header = Some(self.ctx.header(self.ctx.mvcc.revision()));
-        Ok(Response::new(pb::LeaseLeasesResponse { header, leases }))
+        let response = pb::LeaseLeasesResponse { header, leases };
+        Ok(caller.until_sent(flow::LEASES, response.encoded_len(), Response::new(response)))
     }
 }
 

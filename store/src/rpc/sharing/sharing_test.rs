@@ -196,6 +196,26 @@ async fn every_response_with_values_counts_until_it_is_sent() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_leases_keys_count_until_they_are_sent() {
+    simulated::this_thread(1);
+    let (ctx, _) = context_with(|parts| parts.limits.unsent_bytes_max = 50_000);
+    let leases = LeaseService::new(ctx.clone());
+    leases.lease_grant(from(1, pb::LeaseGrantRequest { id: 7, ttl: 600 })).await.unwrap();
+    let attached = pb::PutRequest { key: vec![b'k'; 100_000].into(), lease: 7, ..Default::default() };
+    KvService::new(ctx).put(from(1, attached)).await.unwrap();
+    let keys = |host| leases.lease_time_to_live(from(host, pb::LeaseTimeToLiveRequest { id: 7, keys: true }));
+    let unsent = keys(1).await.unwrap();
+    let mut waiting = keys(1);
+    let mut listing = leases.lease_leases(from(1, pb::LeaseLeasesRequest {}));
+    assert!(tokio::time::timeout(Duration::from_secs(1), &mut waiting).await.is_err());
+    assert!(tokio::time::timeout(Duration::from_secs(1), &mut listing).await.is_err());
+    keys(2).await.unwrap();
+    drop(unsent);
+    assert_eq!(waiting.await.unwrap().into_inner().keys.len(), 1);
+    listing.await.unwrap();
+}
+
 #[tokio::test]
 async fn only_what_is_stored_counts_as_written() {
     let ctx = with_quota();

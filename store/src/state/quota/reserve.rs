@@ -51,6 +51,8 @@ const ENLARGING_PART: i64 = 4;
 const GRANTS_PART: i64 = 8;
 /// An update is steady if it adds no more than this, as the mark of a deletion does.
 const STEADY_BYTES_MAX: i64 = 64;
+/// A row has at most this besides its key and value: 33 bytes, two lengths and four numbers.
+const ROW_OVERHEAD_BYTES_MAX: i64 = 33 + 2 * 6 + 4 * 11;
 
 impl Quota {
     /// The bytes that a state of `size` may still grow by, the reserve included.
@@ -278,18 +280,20 @@ impl Charges {
         }
         for put in &claim.puts {
             let (bytes, replaced) = (length(&put.key) + length(&put.value), view.live_row_bytes(&put.key)?);
-            let used = Use::of(bytes, replaced);
-            let (room, large_share) = match used {
-                Use::Growth => (left, None),
-                Use::Update if bytes <= replaced + STEADY_BYTES_MAX => (left, Some(LARGE_STEADY_SHARE)),
-                Use::Update => (left / ENLARGING_PART, Some(LARGE_ENLARGING_SHARE)),
-            };
-            let spares_large = large_share.is_some_and(|share| growth <= share * left);
-            for (scope, share) in used.shares(&put.key) {
-                let allowed = share * room - rows.taken(used, scope);
-                let is_large = !spares_large && compacted > allowed && compacted_of(scope)? > allowed;
-                if allowed < 0 || is_large || (used == Use::Growth && !may_grow) {
-                    return Ok(Verdict::Refuse);
+            // The put will be charged by the size of its row, which only apply knows. It must fit each account that it can go to.
+            for used in [Use::of(bytes, replaced), Use::of(bytes + ROW_OVERHEAD_BYTES_MAX, replaced)] {
+                let (room, large_share) = match used {
+                    Use::Growth => (left, None),
+                    Use::Update if bytes <= replaced + STEADY_BYTES_MAX => (left, Some(LARGE_STEADY_SHARE)),
+                    Use::Update => (left / ENLARGING_PART, Some(LARGE_ENLARGING_SHARE)),
+                };
+                let spares_large = large_share.is_some_and(|share| growth <= share * left);
+                for (scope, share) in used.shares(&put.key) {
+                    let allowed = share * room - rows.taken(used, scope);
+                    let is_large = !spares_large && compacted > allowed && compacted_of(scope)? > allowed;
+                    if allowed < 0 || is_large || (used == Use::Growth && !may_grow) {
+                        return Ok(Verdict::Refuse);
+                    }
                 }
             }
         }

@@ -198,6 +198,24 @@ fn values_that_grow_a_little_at_a_time_leave_room_for_a_lease() {
     }
 }
 
+/// The sizes pass from steady updates over enlarging ones to growth.
+#[test]
+fn no_size_of_an_update_takes_more_than_half_of_the_reserve() {
+    for added_bytes in (0..640).step_by(16) {
+        let mut member = Member::new();
+        member.put(LEASE, 300);
+        let mut keys = 0;
+        while member.size() < QUOTA - 2_000 {
+            assert_eq!(member.put(&RUNAWAYS[0].0(keys), 1_500), Verdict::Admit);
+            keys += 1;
+        }
+        let updated = (0..keys).take_while(|n| member.put(&RUNAWAYS[0].0(*n), 1_500 + added_bytes) == Verdict::Admit);
+        assert!(updated.count() > 0, "{added_bytes} B more");
+        assert!(member.size() < QUOTA + RESERVE / 100 * 55, "{added_bytes} B more: {}", member.size());
+        assert_eq!(member.put(LEASE, 300), Verdict::Admit, "{added_bytes} B more");
+    }
+}
+
 fn grow_in_steps(step_bytes: usize, taken_max: i64) {
     let mut member = Member::new();
     member.put(LEASE, 300);
