@@ -55,7 +55,7 @@ groups:
           summary: "The 99th percentile of fsync on {{ $labels.instance }} is above 100 ms."
           runbook_url: file:///usr/share/doc/fairlead/docs/runbooks/alerts.md#fairleadslowfsync
       - alert: FairleadQuotaNearlyFull
-        expr: etcd_mvcc_db_total_size_in_bytes{job=~".*fairlead.*"} / etcd_server_quota_backend_bytes > 0.8
+        expr: etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*fairlead.*"} / etcd_server_quota_backend_bytes > 0.8
         for: 10m
         labels: {severity: warning}
         annotations:

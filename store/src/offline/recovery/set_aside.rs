@@ -20,8 +20,10 @@ impl Stopped {
     /// now hold the old files.
     ///
     /// # Errors
-    /// Of the file system. The call can be repeated.
-    pub fn set_aside(self, cluster: u64, member: u64, name: &str) -> io::Result<Vec<PathBuf>> {
+    /// Of the file system, or [`io::ErrorKind::WouldBlock`] if a member has been started on the empty directory meanwhile.
+    /// The call can be repeated.
+    pub fn set_aside(mut self, cluster: u64, member: u64, name: &str) -> io::Result<Vec<PathBuf>> {
+        self.lock_again()?;
         self.require_own_log()?;
         self.require_replaceable()?;
         let suffix = format!("damaged-{}", unix_millis());
@@ -126,5 +128,21 @@ pub(super) fn exchange(new: &Path, current: &Path) -> io::Result<()> {
             fs::rename(&waiting, current)
         }
         exchanged => Ok(exchanged?),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_that_has_started_on_the_empty_directory_keeps_its_files() {
+        let directory = tempfile::tempdir().unwrap();
+        let stopped = Stopped::open(directory.path(), None).unwrap();
+        fs::create_dir(directory.path().join("member")).unwrap();
+        let running = File::create(directory.path().join("member/LOCK")).unwrap();
+        running.lock().unwrap();
+        assert_eq!(stopped.set_aside(1, 2, "n2").unwrap_err().kind(), io::ErrorKind::WouldBlock);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
     }
 }

@@ -24,14 +24,15 @@ use crate::storage::log::salvage::{Remains, after};
 use crate::storage::log::{LogId, RealDisk};
 use crate::storage::meta;
 
-/// A data directory on which no member can start while this value exists.
+/// A data directory on which no member can start while this value exists, unless it is empty and so has no lock.
 pub struct Stopped {
     /// What a start would find.
     pub report: Report,
     pub(super) data_dir: PathBuf,
     pub(super) wal_dir: Option<PathBuf>,
     log: OnceCell<Remains>,
-    _locks: [Option<File>; 2],
+    lock: Option<File>,
+    _log_lock: Option<File>,
 }
 
 /// The newest membership so far, and what the members have published.
@@ -42,34 +43,47 @@ struct Roster {
     incarnations: BTreeMap<u64, u64>,
 }
 
+/// `None` if no member has been started on the directory.
+fn lock(data_dir: &Path) -> io::Result<Option<File>> {
+    let path = data_dir.join("member/LOCK");
+    match File::open(&path).and_then(|file| Ok(file.try_lock().map(|()| file)?)) {
+        Ok(file) => Ok(Some(file)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+            Err(io::Error::new(error.kind(), format!("a running member uses {}", data_dir.display())))
+        }
+        Err(error) => Err(io::Error::new(error.kind(), format!("cannot lock {}: {error}", path.display()))),
+    }
+}
+
 impl Stopped {
     /// Reads every log record and table block.
     ///
     /// # Errors
     /// [`io::ErrorKind::WouldBlock`] if a member runs on the directory; any other if it cannot be locked.
     pub fn open(data_dir: &Path, wal_dir: Option<&Path>) -> io::Result<Stopped> {
-        let path = data_dir.join("member/LOCK");
-        let lock = match File::open(&path).and_then(|file| Ok(file.try_lock().map(|()| file)?)) {
-            Ok(file) => Some(file),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                return Err(io::Error::new(error.kind(), format!("a running member uses {}", data_dir.display())));
-            }
-            Err(error) => return Err(io::Error::new(error.kind(), format!("cannot lock {}: {error}", path.display()))),
-        };
+        let lock = lock(data_dir)?;
         let log = wal_dir.map_or_else(|| data_dir.join("member/log"), Path::to_owned);
         let log_lock = log_dir::lock(&log).map_err(|log_dir::InUse| {
             let message = format!("another member is running on --wal-dir {}", log.display());
             io::Error::new(io::ErrorKind::ResourceBusy, message)
         })?;
-        let (report, _locks) = (integrity::check(data_dir, wal_dir), [lock, log_lock]);
         Ok(Stopped {
-            report,
+            report: integrity::check(data_dir, wal_dir),
             data_dir: data_dir.into(),
             wal_dir: wal_dir.map(Into::into),
             log: OnceCell::new(),
-            _locks,
+            lock,
+            _log_lock: log_lock,
         })
+    }
+
+    /// Takes the lock of a directory that had none when it was opened. A member may have been started on it since.
+    pub(super) fn lock_again(&mut self) -> io::Result<()> {
+        if self.lock.is_none() {
+            self.lock = lock(&self.data_dir)?;
+        }
+        Ok(())
     }
 
     /// Checks that the log may be replayed, compared or moved as this member's.

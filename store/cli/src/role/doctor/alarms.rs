@@ -15,8 +15,8 @@ pub(super) fn parse(error: &str) -> Option<(u64, &str)> {
     Some((field("memberID:").map_or(Some(0), |id| id.parse().ok())?, field("alarm:")?))
 }
 
-pub(super) fn is_near_quota(status: &pb::StatusResponse) -> bool {
-    status.db_size_quota > 0 && status.db_size > status.db_size_quota / 5 * 4
+pub(super) fn is_near_quota(status: &pb::StatusResponse, bytes: i64) -> bool {
+    status.db_size_quota > 0 && bytes > status.db_size_quota / 5 * 4
 }
 
 /// `readiness` has the members' `ready` checks, which tell a full disk from a reached quota.
@@ -27,7 +27,8 @@ pub(super) fn check(survey: &Survey, readiness: &[Check]) -> Vec<Check> {
         let member = survey.members.iter().find(|each| each.member.id == id);
         let subject = member.map_or_else(|| format!("{id:x}"), |each| label(&each.member));
         let has_full_disk = readiness.iter().any(|it| it.subject == subject && it.runbook == Some(runbook::FULL_DISK));
-        let is_large = member.and_then(|each| each.status.as_ref().ok()).is_some_and(|(_, it)| is_near_quota(it));
+        let is_large =
+            member.and_then(|each| each.status.as_ref().ok()).is_some_and(|(_, it)| is_near_quota(it, it.db_size));
         let (cause, advice) = match kind {
             "NOSPACE" if has_full_disk => (", because its disk is nearly full", advice::full_disk()),
             "NOSPACE" if is_large => (

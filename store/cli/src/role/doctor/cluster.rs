@@ -133,7 +133,7 @@ fn status(each: &Surveyed, release: &Release) -> Check {
         )
         .raise_if(!errors.is_empty(), Level::Fail, "reading this member's log")
         .raise_if(
-            alarms::is_near_quota(status),
+            alarms::is_near_quota(status, status.db_size_in_use),
             Level::Warn,
             Advice::new("compacting, or a higher --quota-backend-bytes: over 80% is used", runbook::FULL_QUOTA),
         )

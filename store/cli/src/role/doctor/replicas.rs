@@ -75,7 +75,10 @@ fn compare(replica: &Replica, all: &[Replica], revision: i64) -> Check {
             return check("not compared: a learner of etcd, or of Fairlead up to 0.5.0, serves no hash".to_owned())
                 .raise(Level::Unchecked, "upgrading this member, or `etcdctl member promote`");
         }
-        Err(error) => return check(format!("not compared: {error}")).raise(Level::Unchecked, again),
+        Err(error) => {
+            let advice = if error.contains("permission denied") { "--user=root" } else { again };
+            return check(format!("not compared: {error}")).raise(Level::Unchecked, advice);
+        }
     };
     let hashes = all.iter().filter_map(|each| each.hash.as_ref().ok());
     let comparable = hashes.filter(|other| other.compact_revision == own.compact_revision);

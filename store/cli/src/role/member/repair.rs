@@ -346,8 +346,12 @@ async fn replace_member(
         if let Some(stopped) = stopped.take() {
             // The first list may have come from a member that lags.
             ensure!(new.name.is_empty(), "member {} has started meanwhile", label(new));
-            let moved =
-                stopped.set_aside(journal.cluster, new.id, &journal.name).context("cannot set the data aside")?;
+            let moved = match stopped.set_aside(journal.cluster, new.id, &journal.name) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    bail!("{error}: it was started too early. Stop it, and run this command again")
+                }
+                moved => moved.context("cannot set the data aside")?,
+            };
             moved.iter().for_each(|path| eprintln!("moved the old files to {}", path.display()));
         }
         if new.name.is_empty() {
