@@ -83,6 +83,11 @@ pub(super) fn run(args: &Args, runtime: &Runtime) -> Result<()> {
     let ends = args.archive.as_deref().map(|it| Ends::read(Destination::open(it), timeline.as_deref()));
     let ends = ends.unwrap_or_default();
     writeln!(out, "{}", ends.compare(revision, stopped.last_index(), runbook::RESTORE_ARCHIVE))?;
+    ensure!(
+        !(args.old_site_is_stopped && ends.is_newer_than(revision)),
+        "nothing was changed; to give up the archive's newer writes, confirm at a terminal in place of \
+         --old-site-is-stopped, or leave out --archive"
+    );
     if !args.old_site_is_stopped {
         confirm(&Vec::from_iter(voters.map(|it| format!("{:?} ({:x})", it.name, it.id))))?;
         check()?;

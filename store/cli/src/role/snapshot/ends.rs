@@ -60,6 +60,11 @@ impl Ends {
         family.into_iter().rev().max_by_key(|it| it.revision)
     }
 
+    /// Whether the archive has changes of keys that a member with `revision` lacks.
+    pub(crate) fn is_newer_than(&self, revision: i64) -> bool {
+        self.newest().is_some_and(|end| end.revision > revision)
+    }
+
     /// A sentence on whether the archive is a better source than a member with `revision` and `entries`. `page` says how to restore it.
     pub(crate) fn compare(&self, revision: i64, entries: u64, page: &str) -> String {
         match self.newest() {

@@ -66,6 +66,7 @@ async fn a_standby_is_promoted_once_and_only_when_its_voters_are_confirmed_to_be
     assert!(printed.contains("snapshot ls ARCHIVE`; if its timeline ends above revision 2,"), "{printed}");
     let printed = run(&standby, &format!("{PROMOTE} --archive=archive"), 1, "THE ARCHIVE IS NEWER").await;
     assert!(printed.contains("ends at revision 3, and this member at 2"), "{printed}");
+    run(&standby, &format!("{confirmed} --archive=archive"), 1, "to give up the archive's newer writes").await;
     assert_eq!(shell(&standby, "ls -d d/member*").await, "d/member\n");
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let bucket = format!(
