@@ -180,6 +180,25 @@ async fn sign_for(bench: &Bench, key: &str) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_gets_the_new_key_also_if_only_its_lease_was_rejected() {
+    let bench = bench();
+    let _agent = bench.start("--bootstrap-kubeconfig=DIR/bootstrap --node-owner=m").await;
+    let stored = || std::fs::read_to_string(bench.path("root/pki/machine.key")).unwrap();
+    let first = stored();
+    sign_for(&bench, &first).await;
+
+    bench.cluster.edit::<Node>("n", |node| node.meta_mut().annotations_mut().insert(NODE_KEY, "revoked"));
+    bench.cluster.respond("/leases", Some(Status::unauthorized().to_object()));
+    bench.cluster.advance(11).await;
+    bench.cluster.respond("/leases", None);
+    assert_ne!(stored(), first);
+    sign_for(&bench, &stored()).await;
+    bench.cluster.advance(10).await;
+    let named = bench.cluster.get::<Node>("n").annotation(NODE_KEY).map(str::to_owned);
+    assert_eq!(named, crate::stored_key_id(&bench.path("root/pki")));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_machine_uses_a_key_again_only_while_its_node_names_it() {
     let bench = bench();
     let _agent = bench.start("--bootstrap-kubeconfig=DIR/bootstrap --node-owner=m").await;

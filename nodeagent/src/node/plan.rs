@@ -128,17 +128,21 @@ impl Profile {
         ]
     }
 
+    /// The ID of the machine's present key, if it has one. It is read from the disk.
+    pub(super) fn key_id(&self) -> Option<String> {
+        self.settings.key_dir.as_deref().and_then(crate::stored_key_id)
+    }
+
     fn own_annotations(&self) -> impl Iterator<Item = (&'static str, Option<String>)> {
         let given = self.settings.addresses.iter().filter(|address| !address.is_unspecified());
         let given = given.map(IpAddr::to_string).collect::<Vec<_>>().join(",");
-        let key_id = self.settings.key_dir.as_deref().and_then(crate::stored_key_id);
         [
             (ATTACH_ANNOTATION, self.settings.controller_attaches_volumes.then(|| "true".to_owned())),
             (PROVIDED_IP_ANNOTATION, (self.settings.has_cloud_provider && !given.is_empty()).then_some(given)),
         ]
         .into_iter()
         .chain(self.settings.owner.clone().map(|owner| (NODE_OWNER, Some(owner))))
-        .chain(key_id.map(|id| (fairlead_typed::well_known::NODE_KEY, Some(id))))
+        .chain(self.key_id().map(|id| (fairlead_typed::well_known::NODE_KEY, Some(id))))
     }
 
     /// The Node to register, with its status, so that one request makes it ready.

@@ -71,6 +71,8 @@ struct State {
     next_report: Instant,
     /// When to set the labels and annotations of a Node that this process has not created.
     metadata_due: Option<Instant>,
+    /// The machine's key at the last report. A rejected key is replaced while the Node may stay, and must then name the new one.
+    key_id: Option<String>,
 }
 
 impl Reporter {
@@ -78,7 +80,8 @@ impl Reporter {
     pub(crate) async fn run(mut self, runtime: Arc<dyn Runtime>) -> String {
         let (started, frequency) = (Instant::now(), self.profile.settings.update_frequency);
         let runtime = RuntimeMonitor::new(runtime);
-        let mut state = State { node: None, runtime, started, next_report: started, metadata_due: None };
+        let key_id = self.profile.key_id();
+        let mut state = State { node: None, runtime, started, next_report: started, metadata_due: None, key_id };
         let backoff = |first, most| {
             let [first, most] = [first, most].map(Duration::from_millis);
             Backoff::new(first, most, Duration::from_secs(60), self.client.chance().clone())
@@ -246,6 +249,10 @@ impl Reporter {
 
     /// Sets the agent's own labels and annotations on a Node that existed. The node works without them, so a rejection is no failure.
     async fn update_metadata(&self, api: &Api<Node>, state: &mut State, node: Arc<Node>) -> Result<Arc<Node>, Failure> {
+        let key_id = self.profile.key_id();
+        if key_id != state.key_id {
+            (state.key_id, state.metadata_due) = (key_id, Some(Instant::now()));
+        }
         if state.metadata_due.take_if(|due| *due <= Instant::now()).is_none() {
             return Ok(node);
         }
