@@ -37,8 +37,8 @@ fn every_guarantee_is_looked_at_in_a_generated_history() {
     let history = generate(&Plan::mixed(3));
     // The generator makes no backups and no round trips; `backup_test` and `steady_test` write those histories by hand.
     // Nor does it make an operator's changes, which `operations_test` covers.
-    // The checkers of incidents are tested on simulated histories, or in `kernel_faults_test`.
-    let by_hand = [14, 15, 16, 17, 18, 19, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 48, 49];
+    // The checkers of incidents are tested on simulated histories, or in `kernel_faults_test` and `neighbour_test`.
+    let by_hand = [14, 15, 16, 17, 18, 19, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 48, 49, 94, 95];
     for judged in judge(&history).into_iter().filter(|judged| !by_hand.contains(&judged.invariant.0)) {
         let Verdict::Valid { judged: facts, .. } = judged.verdict else {
             panic!("{} {}", judged.invariant, judged.verdict)
