@@ -217,7 +217,9 @@ fn rows_at(cluster_version: u32) -> Bytes {
 
 #[test]
 fn received_rows_are_loaded_with_the_compression_of_their_cluster_version() {
-    for (version, format, sizes) in [(8, schema::FORMAT_3, 6_000_000..7_000_000), (9, schema::FORMAT_4, 0..600_000)] {
+    // A flush can split the load anywhere, and a rest of less than 1 MiB in level 0 is not worth a merge.
+    let compressed = 0..600_000 + (1 << 20);
+    for (version, format, sizes) in [(8, schema::FORMAT_3, 6_000_000..7_000_000), (9, schema::FORMAT_4, compressed)] {
         let (rows, follower) = (rows_at(version), Member::new(crate::storage::engine::open::rocks_engine()));
         let mut staging = Staging::create(&follower.exporter.folder).unwrap();
         let (_, generation) = tokio::runtime::Runtime::new().unwrap().block_on(async {
