@@ -34,7 +34,7 @@ step 'a rotation of the CAs waits for a server, and survives a power cut'
 power_off 3
 eventually on 1 'etcdctl endpoint health'
 rejects 1 'fairlead certificate rotate-ca --timeout 5s' 'the rotation goes on'
-eventually on 1 "$STATUS | grep 'waiting for the servers n3 '"
+eventually on 1 "$STATUS | grep 'waiting for the servers n3 (each must run'"
 has_secret 2
 power_off 2
 for machine in 2 3; do boot $machine; done

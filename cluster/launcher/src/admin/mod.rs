@@ -31,6 +31,8 @@ use crate::token::{Role, Token};
 use crate::{membership, removed_servers, trust};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Longer than a healthy rotation takes.
+const ADVICE_AFTER: Duration = Duration::from_secs(180);
 /// Long enough for an election, and for the store to see that a member is back.
 const REMOVAL_PATIENCE: Duration = Duration::from_secs(20);
 /// For a running server to see its removal in an external store, and to stop its node agent.
@@ -151,16 +153,16 @@ async fn read(data: &DataDir) -> Result<(Secrets, Record)> {
 }
 
 /// Fails with what a rotation is waiting for.
-async fn check_settled(data: &DataDir) -> Result<(Secrets, Record)> {
-    const NEED: &str = "each must run, with this release, or be removed";
+async fn check_settled(data: &DataDir, gives_advice: bool) -> Result<(Secrets, Record)> {
+    let advice = if gives_advice { " (each must run, with this release, or be removed)" } else { "" };
     let (secrets, record) = read(data).await?;
     let servers = record.servers_behind();
     if !servers.is_empty() {
-        return Err(Error::transient(format_args!("waiting for the servers {} ({NEED})", servers.join(", "))));
+        return Err(Error::transient(format_args!("waiting for the servers {}{advice}", servers.join(", "))));
     }
     let nodes = trust::nodes_behind(&admin_client(data)?, &secrets).await?.ready;
     if !nodes.is_empty() {
-        return Err(Error::transient(format_args!("waiting for the nodes {} ({NEED})", nodes.join(", "))));
+        return Err(Error::transient(format_args!("waiting for the nodes {}{advice}", nodes.join(", "))));
     }
     if !record.is_cleaned() || record.generation() != secrets.generation {
         return Err(Error::transient(match secrets.has_external_store {
@@ -173,11 +175,12 @@ async fn check_settled(data: &DataDir) -> Result<(Secrets, Record)> {
 
 /// `outcome` is what a time-out means.
 async fn wait(data: &DataDir, deadline: Instant, outcome: &str) -> Result<(Secrets, Record)> {
-    let mut reported = String::new();
+    let (mut reported, advice_from) = (String::new(), deadline.min(Instant::now() + ADVICE_AFTER));
     loop {
-        match check_settled(data).await.map_err(|error| error.to_string()) {
+        let now = Instant::now();
+        match check_settled(data, now >= advice_from).await.map_err(|error| error.to_string()) {
             Ok(settled) => return Ok(settled),
-            Err(obstacle) if Instant::now() >= deadline => {
+            Err(obstacle) if now >= deadline => {
                 return Err(Error::permanent(format_args!("timed out: {obstacle}; {outcome}")));
             }
             Err(obstacle) if obstacle != reported => {
@@ -298,7 +301,7 @@ async fn status(data: &DataDir) -> Result<()> {
             print(format_args!("Encryption: disabled; waiting for the upgrade of {}", servers.join(", ")))
         }
     }
-    match check_settled(data).await {
+    match check_settled(data, true).await {
         Ok((secrets, _)) if secrets.ca_rotation.is_some() => {
             print("Rotation: waiting for `fairlead certificate rotate-ca --finish`")
         }
