@@ -46,6 +46,7 @@ check_application second first
 step 'the CAs are rotated'
 on 5 'fairlead certificate rotate-ca --timeout 3m; fairlead certificate rotate-ca --finish --timeout 3m' >rotation.log
 ! grep -q 'each must run' rotation.log || fail 'a healthy rotation gives advice'
+grep -q 'all other client certificates' rotation.log
 
 step 'the first server is lost'
 power_off 4

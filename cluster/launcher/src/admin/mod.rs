@@ -75,7 +75,7 @@ pub enum EncryptionCommand {
 pub enum CertificateCommand {
     /// Move all machines to new CAs. The old ones stay trusted until --finish.
     RotateCa {
-        /// Stop trusting the old CAs, and with them older copies of admin.kubeconfig.
+        /// Stop trusting the old CAs, and with them all client certificates that they have signed.
         #[arg(long)]
         finish: bool,
         /// Finish although nodes that are not ready still have old certificates. They need a valid token when they return.
@@ -267,7 +267,9 @@ async fn rotate_cas(rotation: &Rotation) -> Result<()> {
         rotation.run(&rotation.secrets.with_new_cas()?).await?;
     }
     print(format_args!(
-        "The new CAs sign. Replace your copies of {ADMIN_KUBECONFIG}, and then run `fairlead certificate rotate-ca --finish`."
+        "The new CAs sign. Replace your copies of {ADMIN_KUBECONFIG}, and all other client certificates of the old CAs, also in \
+         kubeconfigs. They stop working when you run `fairlead certificate rotate-ca --finish`.\n\
+         For other files to copy again, see docs/cluster/secrets-and-keys.md#rotate-the-cas"
     ));
     Ok(())
 }
