@@ -28,12 +28,15 @@ fn grade(links: &Links, members: &[(u64, String)]) -> Vec<Check> {
         if links.only_dialling.contains(id) {
             Check::new("link", subject, format!("cannot connect to {peer}, whose own connections arrive")).raise(
                 Level::Fail,
-                format!("opening the peer port in the firewall of {peer}, or correcting its peer URLs"),
+                format!(
+                    "opening the peer port in the firewall of {peer}, or correcting its peer URLs; if it logs `rejected \
+                     connection`, a peer certificate for {subject} with the address that {subject} connects from"
+                ),
             )
         } else {
             Check::new("link", subject, format!("cannot connect to {peer}")).raise(
                 Level::Warn,
-                format!("checking the network, unless {peer} is down: while one leads, the other fails writes"),
+                format!("checking the network and the peer certificates, unless {peer} is down: while one leads, the other fails writes"),
             )
         }
     });
@@ -48,14 +51,17 @@ mod tests {
     #[test]
     fn a_broken_link_warns_and_a_member_that_can_only_dial_out_fails() {
         let members = [1, 2, 3].map(|id| (id, format!("n{id}")));
-        let levels = |unreachable: &[u64], only_dialling: &[u64]| {
+        let checks = |unreachable: &[u64], only_dialling: &[u64]| {
             let mut links = Links::default();
             links.member = 1;
             links.unreachable = unreachable.iter().copied().collect();
             links.only_dialling = only_dialling.iter().copied().collect();
-            grade(&links, &members).into_iter().map(|check| check.level).collect::<Vec<_>>()
+            grade(&links, &members)
         };
-        assert_eq!(levels(&[], &[]), [Level::Ok]);
-        assert_eq!(levels(&[2, 3], &[3]), [Level::Warn, Level::Fail]);
+        let levels = |checks: &[Check]| checks.iter().map(|check| check.level).collect::<Vec<_>>();
+        assert_eq!(levels(&checks(&[], &[])), [Level::Ok]);
+        let broken = checks(&[2, 3], &[3]);
+        assert_eq!(levels(&broken), [Level::Warn, Level::Fail]);
+        assert!(broken[1].advice.as_ref().unwrap().contains("the address that n1 connects from"), "{broken:?}");
     }
 }

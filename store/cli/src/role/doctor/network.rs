@@ -42,7 +42,8 @@ pub(super) async fn check_peers(config: &Config) -> Vec<Check> {
                     .raise_if(
                         !is_down,
                         Level::Fail,
-                        "checking the name, the firewall and both members' peer certificates",
+                        "checking the name, the firewall and both members' peer certificates; this member's must have the \
+                         address that it connects from",
                     )
                     .raise(Level::Warn, "starting that member, or checking its --listen-peer-urls"),
             ]
