@@ -77,7 +77,7 @@ async fn check(args: &Args) -> anyhow::Result<Vec<Check>> {
         config = serve.config;
         let data = data::check(&Location::new(&config.data_dir, config.wal_dir.as_deref()));
         let is_about_data = names_only_directories(&args.store);
-        if !is_about_data || data.is_err() {
+        if !is_about_data {
             checks.extend(machine::check(&config));
             checks.extend(certificates::check(&config, jiff::Timestamp::now().as_second()));
             checks.extend(network::check_peers(&config).await);

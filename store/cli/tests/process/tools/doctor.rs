@@ -110,7 +110,9 @@ async fn without_endpoints_or_settings_the_verdict_is_not_ok() {
     for line in ["", "--endpoints=", "--endpoints= --data-dir=d"] {
         assert_eq!(doctor(&node, line).await.1("cluster"), ["unchecked"], "{line}");
     }
-    assert!(doctor(&node, "--data-dir=d").await.1("cluster").is_empty());
+    let (_, levels) = doctor(&node, "--data-dir=d").await;
+    assert_eq!(levels("data"), ["unchecked"]);
+    assert!(levels("cluster").is_empty() && levels("port").is_empty());
     let of_member = finish(fairlead(&node, "doctor").env("ETCD_NAME", "a")).await.stdout;
     assert!(of_member.contains("verdict: ") && !of_member.contains("no endpoint is set"), "{of_member}");
 }
