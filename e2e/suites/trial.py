@@ -204,7 +204,7 @@ class Cluster:
         for number in range(3):
             expect(self.etcdctl("member list", number) == self.before, f"member {number} has another member list")
         expect(self.etcdctl("alarm list") == "", "there is an alarm")
-        expect(not any((self.directory / "trial").iterdir()), "the trial has left files")
+        expect(not any(self.directory.glob("trial/*")), "the trial has left files")
 
     @contextlib.contextmanager
     def undisturbed(self, seconds):

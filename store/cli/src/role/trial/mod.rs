@@ -217,7 +217,12 @@ fn trial(
     }
     // Also now, because the trial may take hours, or not join at all.
     findings.iter().flat_map(|it| it.rejected.iter().chain(&it.notes)).for_each(|line| terminal.show(line));
+    let is_directory_new = matches!(settings.data_dir.try_exists(), Ok(false));
     let ended = runtime.block_on(fairlead_trial::run(settings, &terminal));
+    if is_directory_new {
+        // This fails if the trial has left its record or data.
+        std::fs::remove_dir(&settings.data_dir).ok();
+    }
     let is_interrupted = terminal.interrupted().is_cancelled();
     let status = match ended {
         Ok(mut report) => {

@@ -63,6 +63,7 @@ async fn trial_resumes_passes_finds_a_planted_bug_and_always_removes_its_member(
 
     let declined = trial("", None).ends(4, "nothing was changed").await;
     assert!(declined.contains("member remove") && !declined.contains("root-password"), "{declined}");
+    assert!(!place.path("trial.etcd").exists());
     root.put(kv::put("rke2/apiaddresses", "")).await.unwrap();
     trial("--yes", None).ends(4, "rke2, which promotes every learner").await;
     root.delete_range(kv::delete("rke2/apiaddresses")).await.unwrap();
