@@ -42,11 +42,11 @@ pub(crate) struct Round {
 impl fmt::Display for Round {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Round { revision, hash, members, counts: [leases, users, roles], .. } = self;
+        let [members, leases, users, roles] =
+            [(members, "member"), (leases, "lease"), (users, "user"), (roles, "role")]
+                .map(|(count, noun)| format!("{count} {noun}{}", if *count == 1 { "" } else { "s" }));
         match self.is_equal {
-            true => write!(
-                f,
-                "equal on {members} members at revision {revision}: hash {hash}, {leases} leases, {users} users, {roles} roles"
-            ),
+            true => write!(f, "equal on {members} at revision {revision}: hash {hash}, {leases}, {users}, {roles}"),
             false => write!(f, "different at revision {revision}"),
         }
     }
@@ -253,5 +253,19 @@ mod tests {
         assert!(agreement(&[Some(1), Some(1), Some(1)]).contains("members agree among"));
         assert!(agreement(&[Some(1), None, Some(1)]).contains("unknown"));
         assert!(agreement(&[Some(1), None, Some(2)]).contains("disagree"));
+    }
+
+    #[test]
+    fn a_round_counts_one_in_the_singular() {
+        let round = super::Round {
+            revision: 5,
+            hash: 7,
+            members: 3,
+            counts: [0, 1, 2],
+            is_equal: true,
+            has_writes: true,
+            has_v2_keys: false,
+        };
+        assert_eq!(round.to_string(), "equal on 3 members at revision 5: hash 7, 0 leases, 1 user, 2 roles");
     }
 }
