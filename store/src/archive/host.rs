@@ -136,9 +136,8 @@ impl Host for Running {
     }
 
     fn cluster_name(&self) -> String {
-        let mut names: Vec<String> = self.ctx.members.list().into_iter().map(|it| it.name).collect();
-        names.sort();
-        self.ctx.config.archive.name.clone().unwrap_or_else(|| names.join(","))
+        let names = self.ctx.members.list().into_iter().map(|it| it.name).collect();
+        self.ctx.config.archive.name.clone().unwrap_or_else(|| join_names(names))
     }
 
     fn restored_from(&self) -> io::Result<Option<String>> {
@@ -241,5 +240,22 @@ impl Host for Running {
         let export = self.ctx.snapshots.clone().begin_backup(Some(file));
         let time = self.now();
         Ok((NamedTempFile::from_parts(export()?, path), time))
+    }
+}
+
+/// A member that has not started has no name yet.
+fn join_names(mut names: Vec<String>) -> String {
+    names.retain(|name| !name.is_empty());
+    names.sort();
+    names.join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_cluster_leaves_out_members_that_have_not_started() {
+        assert_eq!(join_names(["n2", "", "n1"].map(str::to_owned).to_vec()), "n1,n2");
     }
 }
