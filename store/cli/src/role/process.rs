@@ -75,12 +75,14 @@ pub fn complain(text: impl Display) {
     drop(writeln!(std::io::stderr().lock(), "error: {text}"));
 }
 
-/// An error with its causes, without those that it already gives on a line `why:`.
+/// An error with its causes, without those that it already gives on a line `why:`. The commands that it suggests get this
+/// program's name, which the store's library does not know.
 pub(crate) fn describe(error: &anyhow::Error) -> String {
     let causes = error.chain().skip(1).map(ToString::to_string);
-    causes.fold(error.to_string(), |text, cause| {
+    let text = causes.fold(error.to_string(), |text, cause| {
         if text.contains(&format!("why: {cause}")) { text } else { format!("{text}: {cause}") }
-    })
+    });
+    text.replace("`fairlead ", &format!("`{} ", crate::program::name()))
 }
 
 /// The exit code of a role that has ended; an error is printed first.

@@ -123,9 +123,10 @@ async fn losses_that_resemble_a_crash_or_a_new_member_are_refused() {
     let (newest, last_put) = tree.find("member/log", "/last-0");
     let (table, _) = tree.find(".sst", "/early-0");
     let (identity, field) = tree.find("member/IDENTITY", "\"cluster\": ");
+    let doctor = format!("`{} doctor", crate::settings::program().file_name().unwrap().display());
     for (path, damage, expected) in [
         (tree.find("CURRENT", "MANIFEST").0, Damage::Missing, "is missing"),
-        (member.subject.data().join("member/state"), Damage::Missing, "fairlead doctor"),
+        (member.subject.data().join("member/state"), Damage::Missing, doctor.as_str()),
         (newest.clone(), Damage::Changed(last_put, 1), "had been synced"),
         (newest, Damage::Missing, "is missing"),
         (table.clone(), Damage::Missing, "MANIFEST"),
