@@ -55,6 +55,9 @@ pub async fn run_server(
     if datastore.is_some() {
         datastore::server::check_flags(options)?;
     }
+    if options.restore.is_some() {
+        restore::check_caller(std::env::var_os("NOTIFY_SOCKET").as_deref())?;
+    }
     let data = DataDir::open(&options.data_dir, Role::Server)?;
     datastore::check_unbound(&data)?;
     // A restore may replace a damaged file.
@@ -64,11 +67,14 @@ pub async fn run_server(
     let mut supervisor = Supervisor::new(data.path())?;
     match &options.restore {
         Some(backup) => {
-            restore::check_caller(std::env::var_os("NOTIFY_SOCKET").as_deref())?;
             let restore = restore::restore(&data, options, &supervisor.executable, backup);
-            stop.run_until_cancelled(restore)
-                .await
-                .unwrap_or_else(|| Err(Error::permanent("the restore was interrupted")))
+            let ended = stop.run_until_cancelled(restore).await;
+            let ended = ended.unwrap_or_else(|| Err(Error::permanent("the restore was interrupted")));
+            if ended.is_err() {
+                // Opening the data directory creates it. It stays if it has files.
+                std::fs::remove_dir(data.file("pki")).ok();
+            }
+            ended
         }
         None => {
             let is_founding = datastore.is_none() && !data.has(CLUSTER)? && options.common.server()?.is_none();

@@ -99,7 +99,7 @@ step 'bad input changes nothing'
 changes_nothing() {
     rejects 1 "$@"
     cat rejected.out >>commands.log
-    prints 1 "find $DATA -mindepth 1 ! -name pki" ''
+    prints 1 "find $DATA -mindepth 1" ''
 }
 changes_nothing "$RESTORE --etcd-s3-secret-key wrong-$SECRET" 'wrong credentials'
 grep -q 'wrong credentials.*etcd-s3-' rejected.out
