@@ -7,7 +7,6 @@
 
 pub(crate) mod request_id;
 
-use bytes::Bytes;
 use fairlead_proto::served::etcdserverpb as pb;
 use fairlead_task::SpawnBoxed as _;
 use futures::StreamExt;
@@ -168,20 +167,6 @@ impl KvService {
         Ok(pb::CompactionResponse { header: Some(self.ctx.header(revision)) })
     }
 
-    /// For a write that returns values: waits for room, and returns the prefix under which its response counts.
-    async fn room_for_values(&self, has_values: bool, prefix: impl FnOnce() -> Bytes) -> Option<Bytes> {
-        let prefix = has_values.then(prefix)?;
-        self.ctx.room_to_respond(&prefix).await;
-        Some(prefix)
-    }
-
-    fn respond<T: prost::Message>(&self, prefix: Option<Bytes>, response: T) -> Response<T> {
-        match prefix {
-            Some(prefix) => self.ctx.until_sent(prefix, response.encoded_len(), Response::new(response)),
-            None => Response::new(response),
-        }
-    }
-
     async fn write(&self, command: Command, cost: i64, phases: &mut Phases) -> Result<(i64, Outcome), Status> {
         phases.enter(Phase::Propose);
         let (revision, outcome) = self.ctx.write(command, cost, phases.trace()).await?;
@@ -251,7 +236,7 @@ impl Kv for KvService {
         let (call, r) = self.for_caller(request);
         validate::put(&r)?;
         let mut phases = Phases::start(&call.ctx, "Put", &r.key);
-        let prefix = call.room_for_values(r.prev_kv, || flow::shared_prefix(&r.key)).await;
+        let turn = call.ctx.turn_to_write(&r, |r| flow::shared_prefix(&r.key)).await?;
         let cost = quota::put_cost(&r);
         let result = match call.write(Command::Put(r), cost, &mut phases).await {
             Ok((revision, Outcome::Put(response))) => {
@@ -261,7 +246,7 @@ impl Kv for KvService {
             Err(status) => Err(status),
         };
         phases.finish(&result);
-        result.map(|response| call.respond(prefix, response))
+        result.map(|response| call.ctx.end_turn(turn, response))
     }
 
     async fn delete_range(
@@ -271,7 +256,7 @@ impl Kv for KvService {
         let (call, r) = self.for_caller(request);
         validate::delete_range(&r)?;
         let mut phases = Phases::start(&call.ctx, "DeleteRange", &r.key);
-        let prefix = call.room_for_values(r.prev_kv, || flow::shared_prefix(&r.key)).await;
+        let turn = call.ctx.turn_to_write(&r, |r| flow::shared_prefix(&r.key)).await?;
         let result = match call.write(Command::DeleteRange(r), 0, &mut phases).await {
             Ok((revision, Outcome::DeleteRange(response))) => {
                 Ok(pb::DeleteRangeResponse { header: Some(self.ctx.header(revision)), ..response })
@@ -280,7 +265,7 @@ impl Kv for KvService {
             Err(status) => Err(status),
         };
         phases.finish(&result);
-        result.map(|response| call.respond(prefix, response))
+        result.map(|response| call.ctx.end_turn(turn, response))
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
@@ -302,7 +287,7 @@ impl Kv for KvService {
         }
         self.ctx.joined().await?;
         let mut phases = Phases::start(&call.ctx, "Txn", &first_key);
-        let prefix = call.room_for_values(true, || txn_prefix(&r)).await;
+        let turn = call.ctx.turn_to_write(&r, txn_prefix).await?;
         let written = if let Some(id) = id {
             phases.enter(Phase::Propose);
             call.ctx.txn_once(id, r, phases.trace()).await
@@ -319,7 +304,7 @@ impl Kv for KvService {
             Err(status) => Err(status),
         };
         phases.finish(&result);
-        result.map(|response| self.ctx.with_ticket(wants_ticket, call.respond(prefix, response)))
+        result.map(|response| self.ctx.with_ticket(wants_ticket, call.ctx.end_turn(turn, response)))
     }
 
     async fn compact(

@@ -52,6 +52,8 @@ pub(crate) struct Single {
     pub(crate) damage_snapshots: AtomicBool,
     /// Proposals and barriers then wait for ever, as without a quorum.
     pub(crate) stalled: AtomicBool,
+    /// How many have begun to wait so.
+    pub(crate) waiting: AtomicUsize,
     /// How long a lease renewal takes.
     pub(crate) renewal_time: Mutex<std::time::Duration>,
     pub(crate) is_in_large_delete: Mutex<bool>,
@@ -125,6 +127,7 @@ impl Single {
 
     async fn goes_on(&self) {
         if self.stalled.load(Ordering::SeqCst) {
+            self.waiting.fetch_add(1, Ordering::SeqCst);
             std::future::pending().await
         }
     }
@@ -269,6 +272,7 @@ pub(crate) fn context_with(change: impl FnOnce(&mut Parts)) -> (Context, Arc<Sin
         barriers: AtomicUsize::new(0),
         damage_snapshots: AtomicBool::new(false),
         stalled: AtomicBool::new(false),
+        waiting: AtomicUsize::new(0),
         renewal_time: Mutex::default(),
         is_in_large_delete: Mutex::default(),
     });

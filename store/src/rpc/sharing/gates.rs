@@ -34,15 +34,28 @@ impl<K: Clone + Eq + Hash> Gates<K> {
 
     /// Waits for a place, in the order of arrival.
     pub(super) async fn enter(&self, key: K) -> Pass<K> {
-        let gate = {
-            let mut open = self.open.lock().expect("no holder panics");
-            let (gate, users) = open.entry(key.clone()).or_insert_with(|| (Arc::new(Semaphore::new(self.places)), 0));
-            *users += 1;
-            Arc::clone(gate)
-        };
-        let mut pass = Pass { key, open: Arc::clone(&self.open), permit: None };
-        pass.permit = Some(gate.acquire_owned().await.expect("a gate is never closed"));
+        self.enter_many(key, 1).await
+    }
+
+    /// Waits for several places, which must be no more than a gate has.
+    pub(super) async fn enter_many(&self, key: K, places: u32) -> Pass<K> {
+        let (gate, mut pass) = self.line_up(key);
+        pass.permit = Some(gate.acquire_many_owned(places).await.expect("a gate is never closed"));
         pass
+    }
+
+    /// Takes `places` if they are free now.
+    pub(super) fn try_enter(&self, key: K, places: u32) -> Option<Pass<K>> {
+        let (gate, mut pass) = self.line_up(key);
+        pass.permit = Some(gate.try_acquire_many_owned(places).ok()?);
+        Some(pass)
+    }
+
+    fn line_up(&self, key: K) -> (Arc<Semaphore>, Pass<K>) {
+        let mut open = self.open.lock().expect("no holder panics");
+        let (gate, users) = open.entry(key.clone()).or_insert_with(|| (Arc::new(Semaphore::new(self.places)), 0));
+        *users += 1;
+        (Arc::clone(gate), Pass { key, open: Arc::clone(&self.open), permit: None })
     }
 }
 

@@ -7,6 +7,7 @@ mod accounts;
 mod gates;
 mod quota_alarm;
 mod ranges;
+mod returning;
 mod service;
 #[cfg(test)]
 mod sharing_test;
@@ -60,6 +61,7 @@ impl Origin {
 pub(super) struct Sharing {
     pub(super) accounts: Accounts,
     pub(super) ranges: Ranges,
+    returning: returning::Places,
     pub(super) unsent: Arc<Unsent>,
     pub(super) space: Space,
     pub(super) quota_alarm: QuotaAlarm,
@@ -70,6 +72,7 @@ impl Sharing {
         Sharing {
             accounts: Accounts::default(),
             ranges: Ranges::new(limits.ranges_per_flow_max),
+            returning: returning::Places::default(),
             unsent: Arc::new(Unsent::new(limits.unsent_bytes_max)),
             space: Space::default(),
             quota_alarm: QuotaAlarm::default(),

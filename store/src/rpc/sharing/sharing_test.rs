@@ -196,6 +196,57 @@ async fn every_response_with_values_counts_until_it_is_sent() {
     }
 }
 
+fn put_and_get(key: &str, value_bytes: usize, range_end: &'static str) -> pb::TxnRequest {
+    use pb::request_op::Request::{RequestPut, RequestRange};
+
+    let put = pb::PutRequest { key: key.to_owned().into(), value: vec![0; value_bytes].into(), ..Default::default() };
+    let get = pb::RangeRequest { key: "/a/b/1".into(), range_end: range_end.into(), ..Default::default() };
+    txn_of([RequestPut(put), RequestRange(get)])
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_of_writes_that_return_values_is_proposed_in_turns_and_the_clients_other_flows_go_on() {
+    simulated::this_thread(1);
+    for (range_end, prefixes, in_flight) in [("", 1, 160), ("/a/b0", 1, 8), ("", 2, 320), ("", 900, 480)] {
+        let (ctx, single) = context_with(|_| {});
+        let kv = KvService::new(ctx.clone());
+        single.stalled.store(true, Ordering::SeqCst);
+        let call = |key: &str| kv.txn(from(1, put_and_get(key, 0, range_end)));
+        let mut burst: Vec<_> = (0..900).map(|n| call(&format!("/a/{}/w", n % prefixes))).collect();
+        for txn in &mut burst {
+            assert!(tokio::task::unconstrained(txn).now_or_never().is_none());
+        }
+        assert_eq!(single.waiting.load(Ordering::SeqCst), in_flight, "{range_end:?} under {prefixes} prefixes");
+        single.stalled.store(false, Ordering::SeqCst);
+        if prefixes <= 2 {
+            call("/leases/a/1").await.unwrap();
+        }
+        kv.txn(from(2, put_and_get("/a/0/w", 0, range_end))).await.unwrap();
+        let mut later = call("/a/0/w");
+        assert!((&mut later).now_or_never().is_none());
+        drop(burst);
+        later.await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_requests_that_wait_for_a_turn_are_refused_beyond_their_limit_and_small_ones_wait() {
+    simulated::this_thread(1);
+    let (ctx, _) = context_with(|parts| parts.limits.unsent_bytes_max = 50_000);
+    put(&ctx, 1, "/a/b/1", 100_000).await.unwrap();
+    let kv = KvService::new(ctx.clone());
+    let call = |value_bytes| kv.txn(from(1, put_and_get("/a/b/w", value_bytes, "")));
+    let unsent = call(0).await.unwrap();
+    let mut waiting: Vec<_> = (0..67).map(|_| call(1_000_000)).chain([call(1_000)]).collect();
+    assert!(waiting.iter_mut().all(|txn| txn.now_or_never().is_none()));
+    assert_eq!(call(1_000_000).await.unwrap_err().message(), TOO_MANY_REQUESTS.text);
+    assert_eq!(ctx.metrics.sharing.too_many_total.get(), 1);
+    drop(unsent);
+    for txn in waiting {
+        txn.await.unwrap();
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_leases_keys_count_until_they_are_sent() {
     simulated::this_thread(1);

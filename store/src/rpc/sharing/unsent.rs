@@ -59,6 +59,9 @@ impl Unsent {
     }
 
     pub(super) fn has_room(&self, reader: &Reader) -> bool {
+        if !self.is_scarce() {
+            return true;
+        }
         let sums = self.lock();
         sums.by_client.get(&reader.flow.client).is_none_or(|bytes| *bytes < self.bytes_max)
             || !sums.by_reader.contains_key(reader)
