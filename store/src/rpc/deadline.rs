@@ -8,15 +8,17 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use http::HeaderMap;
+use http::{HeaderMap, HeaderName};
 use tokio::time::{Instant, Sleep, sleep_until};
+
+static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
 /// Digits of the header's number, by the protocol.
 const DIGITS_MAX: usize = 8;
 
 /// The time that a client gives to a call, where it says so in the protocol's form.
 pub(super) fn given(headers: &HeaderMap) -> Option<Duration> {
-    let text = headers.get("grpc-timeout")?.to_str().ok()?;
+    let text = headers.get(&TIMEOUT)?.to_str().ok()?;
     let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     if number.len() > DIGITS_MAX || !number.bytes().all(|digit| digit.is_ascii_digit()) {
         return None;

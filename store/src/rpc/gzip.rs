@@ -10,11 +10,11 @@ use std::task::{Context, Poll, ready};
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use flate2::bufread::MultiGzDecoder;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderName};
 use http_body::Frame;
 use tonic::Status;
 
-const ENCODING: &str = "grpc-encoding";
+static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
 /// Bytes before a message: its compressed flag and its length.
 const PREFIX_BYTES: usize = 5;
@@ -22,7 +22,7 @@ const COMPRESSED: u8 = 1;
 
 /// Removes `grpc-encoding: gzip` from `headers`, and returns whether it was there.
 pub(super) fn take_encoding(headers: &mut HeaderMap) -> bool {
-    headers.get(ENCODING).is_some_and(|encoding| encoding == "gzip") && headers.remove(ENCODING).is_some()
+    headers.get(&ENCODING).is_some_and(|encoding| encoding == "gzip") && headers.remove(&ENCODING).is_some()
 }
 
 /// A request body with its messages decompressed.

@@ -13,7 +13,7 @@ use std::task::{Poll, ready};
 use axum::body::Body;
 use axum::response::IntoResponse;
 use futures::future::BoxFuture;
-use http::{HeaderMap, Request, Response, StatusCode, header};
+use http::{HeaderMap, HeaderName, Request, Response, StatusCode, header};
 use prometheus::IntCounter;
 use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -28,6 +28,10 @@ use super::status::{DEADLINE_EXCEEDED, INVALID_CLIENT_API_VERSION, NO_LEADER, NO
 use super::{deadline, gzip, joining, spliced};
 use crate::base::metrics::{Method, MethodMetrics, Shape};
 use crate::base::net::{Connection, Remote};
+
+// A name that is given as text is parsed at each lookup.
+static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-api-version");
+static HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 
 /// Client versions that are counted by name; those of more clients are counted together.
 const CLIENT_VERSIONS_MAX: usize = 64;
@@ -223,7 +227,7 @@ impl CallLayer {
             return Err(NOT_SUPPORTED_FOR_LEARNER.into());
         }
         let headers = request.headers();
-        let version = headers.get("client-api-version").map_or(Ok("unknown"), |value| {
+        let version = headers.get(&CLIENT_VERSION).map_or(Ok("unknown"), |value| {
             std::str::from_utf8(value.as_bytes()).map_err(|_| Status::from(INVALID_CLIENT_API_VERSION))
         })?;
         let kind = if method.method.shape == Shape::Unary { "unary" } else { "stream" };
@@ -344,7 +348,7 @@ impl Drop for Call {
 }
 
 fn needs_leader(headers: &HeaderMap) -> bool {
-    headers.get("hasleader").is_some_and(|value| value == "true")
+    headers.get(&HAS_LEADER).is_some_and(|value| value == "true")
 }
 
 /// Whether a request claims to be gRPC.

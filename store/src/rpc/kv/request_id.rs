@@ -40,7 +40,8 @@ pub(crate) fn take(txn: &mut pb::TxnRequest) -> Option<(RequestId, u64)> {
 }
 
 pub(super) fn wants_ticket<T>(request: &Request<T>) -> bool {
-    request.metadata().contains_key(TICKET)
+    static NAME: http::HeaderName = http::HeaderName::from_static(TICKET);
+    request.metadata().as_ref().contains_key(&NAME)
 }
 
 impl Context {

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{Extensions, HeaderMap, HeaderValue};
+use http::{Extensions, HeaderMap, HeaderName, HeaderValue};
 
 use super::Identity;
 use super::state::ROOT;
 use crate::base::net::Connection;
 use crate::base::net::tls::Certificate;
+
+static TOKEN: HeaderName = HeaderName::from_static("token");
 
 /// A token, a client certificate, both or neither. Has no `Debug`, so that a token cannot get into a log.
 #[derive(Clone, Default)]
@@ -24,7 +26,7 @@ pub(crate) struct Credentials {
 impl Credentials {
     /// As in etcd, the certificate of a request that came through the JSON gateway identifies no user.
     pub(crate) fn of(headers: &HeaderMap, extensions: &Extensions) -> Credentials {
-        let token = headers.get("token").or_else(|| headers.get(http::header::AUTHORIZATION)).cloned();
+        let token = headers.get(&TOKEN).or_else(|| headers.get(http::header::AUTHORIZATION)).cloned();
         let certificate = extensions.get::<Connection>().and_then(|connection| connection.certificate.as_ref());
         Credentials {
             token,

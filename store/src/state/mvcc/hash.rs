@@ -23,8 +23,12 @@ use super::oldest::{Held, Oldest};
 use super::record::{KeyValue, kv_offset};
 use super::revision::Revision;
 use super::view::View;
-use crate::storage::engine::Family;
+use crate::base::simulated;
 use crate::storage::engine::schema::{self, HistoryHeader};
+use crate::storage::engine::{Direction, Family};
+
+/// A shorter history is hashed within a few milliseconds.
+const SPLIT_BYTES_MIN: i64 = 8 << 20;
 
 /// A hash and what it is of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,18 +83,57 @@ impl View<'_> {
         }
     }
 
-    /// Changes from `first` up to revision `at`.
-    pub(super) fn hash_history(&self, mut crc: u32, first: Revision, at: i64) -> Result<u32, Error> {
+    /// Changes from `first` up to revision `at`. A second thread takes the later half of a long history.
+    pub(super) fn hash_history(&self, crc: u32, first: Revision, at: i64) -> Result<u32, Error> {
+        let Some(middle) = self.middle(first.main, at)?.filter(|_| !simulated::here()) else {
+            return Ok(self.hash_changes(crc, first, at)?.0);
+        };
+        let snapshot = self.snapshot();
+        std::thread::scope(|scope| {
+            let later = move || View::at(snapshot).hash_changes(0, Revision::after(middle), at);
+            let later = std::thread::Builder::new().name("hash".to_owned()).spawn_scoped(scope, later);
+            let Ok(later) = later else { return Ok(self.hash_changes(crc, first, at)?.0) };
+            let earlier = self.hash_changes(crc, first, middle);
+            let (later, later_bytes) = later.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+            Ok(crc32c::crc32c_combine(earlier?.0, later, later_bytes))
+        })
+    }
+
+    /// The revision up to which half of the bytes from `first` to `last` were written, if they are many.
+    fn middle(&self, mut first: i64, mut last: i64) -> Result<Option<i64>, Error> {
+        let written_up_to = |main| {
+            let (from, mut header) = (schema::revision(main, 0), None);
+            self.snapshot().scan(Family::History, &from, None, Direction::Ascending, &mut |_, value| {
+                header = HistoryHeader::decode(value).map(|(header, _)| header);
+                ControlFlow::Break(())
+            })?;
+            Ok::<_, Error>(header.map_or(self.mark().written, |header| header.written))
+        };
+        let (start, end) = (written_up_to(first)?, written_up_to(last + 1)?);
+        if first >= last || end.saturating_sub(start) < SPLIT_BYTES_MIN {
+            return Ok(None);
+        }
+        while first < last {
+            let middle = first + (last - first) / 2;
+            (first, last) =
+                if written_up_to(middle + 1)? < start.midpoint(end) { (middle + 1, last) } else { (first, middle) };
+        }
+        Ok(Some(first))
+    }
+
+    /// Returns the new checksum, and the number of bytes that were appended.
+    fn hash_changes(&self, mut crc: u32, first: Revision, at: i64) -> Result<(u32, usize), Error> {
+        self.sound()?;
         let (from, to) = (schema::revision(first.main, first.sub), schema::revision(at + 1, 0));
-        let mut result = Ok(());
+        let (mut bytes, mut result) = (0, Ok(()));
         self.snapshot().scan_bulk(Family::History, &from, Some(&to), &mut |row, value| {
-            let step = append_change(self, crc, row, value).map(|(appended, _)| {
-                crc = appended;
+            let step = append_change(self, crc, row, value).map(|(appended, length)| {
+                (crc, bytes) = (appended, bytes + length);
                 ControlFlow::Continue(())
             });
             stop_at_error(&mut result, step)
         })?;
-        result.map(|()| crc)
+        result.map(|()| (crc, bytes))
     }
 
     /// Of the versions up to the compact revision that count, those above `after` with the smallest revisions, as many as
@@ -172,4 +215,39 @@ impl Held for Option<Part> {
 fn part(revision: Revision, record: &[u8]) -> Part {
     let (crc, bytes) = append(0, revision, false, record);
     Part { crc, bytes: u32::try_from(bytes).expect("records are far below 4 GiB") }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use fairlead_proto::served::etcdserverpb as pb;
+
+    use super::*;
+    use crate::state::mvcc::{Config, Mvcc};
+    use crate::storage::engine::mem::MemEngine;
+
+    #[test]
+    fn a_history_in_two_halves_has_the_hash_of_the_whole() {
+        let (mvcc, mut writer) = Mvcc::open(Arc::new(MemEngine::new()), Config::default()).unwrap();
+        let mut group = writer.begin();
+        for number in 0..12_u8 {
+            let value = vec![number; SPLIT_BYTES_MIN as usize / 8].into();
+            let put = pb::PutRequest { key: vec![b'a' + number % 4].into(), value, ..Default::default() };
+            group.put(&put, &|_| true).unwrap().unwrap();
+        }
+        group
+            .delete_range(&pb::DeleteRangeRequest { key: "a".into(), range_end: "z".into(), prev_kv: false })
+            .unwrap()
+            .unwrap();
+        group.commit().unwrap();
+        mvcc.read(|view| {
+            assert!(matches!(view.middle(0, 14), Ok(Some(7..=8))) && matches!(view.middle(2, 5), Ok(None)));
+            for (main, sub, at) in [(0, 0, 14), (2, 0, 5), (3, 0, 12), (3, 1, 14), (14, 2, 14), (15, 0, 14)] {
+                let first = Revision { main, sub };
+                let whole = view.hash_changes(7, first, at).unwrap().0;
+                assert_eq!(view.hash_history(7, first, at).unwrap(), whole, "{first:?} to {at}");
+            }
+        });
+    }
 }

@@ -14,7 +14,7 @@
 use std::cell::OnceCell;
 use std::ops::ControlFlow;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use fairlead_proto::served::etcdserverpb as pb;
 
 use super::apart::record_of_event;
@@ -37,6 +37,9 @@ use crate::storage::engine::{self, Direction, Family, Snapshot, schema};
 
 /// Bytes that a hash holds at a time, where the store's configuration says nothing else.
 pub(crate) const HASH_BUFFER_BYTES: usize = 64 << 20;
+
+/// So many keys of a lease share an allocation.
+const KEYS_PER_BUFFER_MAX: usize = 64;
 
 /// The store at one instant.
 pub struct View<'a> {
@@ -205,10 +208,15 @@ impl<'a> View<'a> {
     ) -> Result<Vec<Bytes>, Error> {
         self.sound()?;
         let (prefix, to) = schema::lease_key_range(lease);
-        let mut keys = Vec::new();
+        let (mut keys, mut buffer) = (Vec::new(), BytesMut::new());
         let (from, to) = (schema::lease_key(lease, start), to.as_ref().map(|to| &to[..]));
         self.snapshot.scan(Family::LeaseKeys, &from, to, Direction::Ascending, &mut |row, _| {
-            keys.push(Bytes::copy_from_slice(&row[prefix.len()..]));
+            let key = &row[prefix.len()..];
+            if buffer.capacity() < key.len() {
+                buffer = BytesMut::with_capacity(key.len() * (keys.len() + 1).min(KEYS_PER_BUFFER_MAX));
+            }
+            buffer.extend_from_slice(key);
+            keys.push(buffer.split().freeze());
             if wants_more() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
         Ok(keys)

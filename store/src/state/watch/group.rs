@@ -14,8 +14,10 @@
 //! Does not: read the engine (a [`Pass`] does), wait, or know a clock. Pure but for `try_send`.
 //! Source: etcd `server/storage/mvcc/watchable_store.go`.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+
+use rustc_hash::FxHashMap;
 
 use super::batch::{Addressed, Output, Recorded, To, WatcherId};
 use super::config::Config;
@@ -45,8 +47,8 @@ struct StreamState {
 pub(super) struct Groups {
     config: Config,
     published: i64,
-    watchers: HashMap<WatcherId, Watcher>,
-    streams: HashMap<u64, StreamState>,
+    watchers: FxHashMap<WatcherId, Watcher>,
+    streams: FxHashMap<u64, StreamState>,
     synced: Index,
     /// Unsynced watchers by what they need next.
     unsynced: BTreeSet<(i64, WatcherId)>,
@@ -64,8 +66,8 @@ impl Groups {
         Groups {
             config,
             published,
-            watchers: HashMap::new(),
-            streams: HashMap::new(),
+            watchers: FxHashMap::default(),
+            streams: FxHashMap::default(),
             synced: Index::default(),
             unsynced: BTreeSet::new(),
             turns: BTreeMap::new(),
@@ -415,7 +417,7 @@ impl Groups {
 
 /// Hands each batch to those of its watchers that are still synced. Returns what their streams have refused.
 fn deliver(
-    watchers: &mut HashMap<WatcherId, Watcher>,
+    watchers: &mut FxHashMap<WatcherId, Watcher>,
     matched: Matched<'_>,
     chunk: &[Recorded],
 ) -> Vec<(WatcherId, Addressed)> {

@@ -155,7 +155,7 @@ pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 pub type Seek<'a> = dyn FnMut(&[u8], &mut dyn FnMut(&[u8], &[u8])) -> Result<(), Error> + 'a;
 
 /// A frozen view of all families.
-pub trait Snapshot {
+pub trait Snapshot: Sync {
     /// The value at `key`.
     ///
     /// # Errors

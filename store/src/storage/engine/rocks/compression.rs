@@ -23,7 +23,7 @@ enum Mode {
     AtMerge,
     /// At once, because the disk has no room for an uncompressed level 0.
     AtFlush,
-    /// Never, because they do not shrink, as in a cluster that encrypts all its objects.
+    /// Never, nor LZ4, because they do not shrink, as in a cluster that encrypts all its objects.
     Suspended,
 }
 
@@ -60,11 +60,12 @@ impl Mode {
         let levels = match self {
             Mode::AtMerge => "kNoCompression:kZSTD",
             Mode::AtFlush => "kZSTD",
-            // LZ4 then applies. Only with an empty list does RocksDB prefer moving tables of level 0 to merging them.
+            // `compression` then applies. Only with an empty list does RocksDB prefer moving tables of level 0 to merging them.
             Mode::Suspended => "",
         };
         let others = OPTIONS.map(|(name, zstd, lz4)| (name, if self == Mode::Suspended { lz4 } else { zstd }));
-        others.into_iter().chain([("compression_per_level", levels)]).collect()
+        let fallback = if self == Mode::Suspended { "kNoCompression" } else { "kLZ4Compression" };
+        others.into_iter().chain([("compression_per_level", levels), ("compression", fallback)]).collect()
     }
 }
 
