@@ -16,6 +16,7 @@ const LONG_ANSWER_WITHIN: Duration = Duration::from_secs(900);
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 /// A reply of 10,000 pods has about 60 MB.
 const REPLY_BYTES_MAX: usize = 256 << 20;
+const BURST_WINDOW_BYTES: u32 = 64 << 20;
 
 /// So many channels, spread over the endpoints in turn; never more than [`CONNECTIONS_MAX`].
 pub(crate) async fn channels(endpoints: &[String], clients: usize) -> Result<Vec<Channel>, Error> {
@@ -36,11 +37,19 @@ pub(crate) async fn patient_channel(url: &str) -> Result<Channel, Error> {
     connect(url, LONG_ANSWER_WITHIN).await
 }
 
+/// One channel for bursts of thousands of small responses. h2 closes a connection whose unread frames are too many for its window.
+pub(crate) async fn burst_channel(url: &str) -> Result<Channel, Error> {
+    connect_with(url, ANSWER_WITHIN, |endpoint| endpoint.initial_connection_window_size(BURST_WINDOW_BYTES)).await
+}
+
 async fn connect(url: &str, answer_within: Duration) -> Result<Channel, Error> {
-    let failed = |source| Error::Connect { url: url.to_owned(), source };
-    let endpoint = Endpoint::from_shared(url.to_owned()).map_err(failed)?;
     // As Go's client does, which has no fixed windows either.
-    let endpoint = endpoint.tcp_nodelay(true).http2_adaptive_window(true);
+    connect_with(url, answer_within, |endpoint| endpoint.http2_adaptive_window(true)).await
+}
+
+async fn connect_with(url: &str, answer_within: Duration, windows: fn(Endpoint) -> Endpoint) -> Result<Channel, Error> {
+    let failed = |source| Error::Connect { url: url.to_owned(), source };
+    let endpoint = windows(Endpoint::from_shared(url.to_owned()).map_err(failed)?).tcp_nodelay(true);
     fairlead_http::grpc::connect(&endpoint.connect_timeout(CONNECT_WITHIN).timeout(answer_within)).await.map_err(failed)
 }
 

@@ -172,6 +172,7 @@ pub const ALL: &[Workload] = &[
     step("cold-start", "", Scenario::Cold, "start to serving with 150,000 keys of 4 KiB, none in the page cache"),
     step("cold-get", "get", Scenario::Cold, "random gets of 16 clients while the page cache is evicted"),
     step("cold-page", "key", Scenario::Cold, "pages of 500 from a random key while the page cache is evicted"),
+    step("cold-list", "", Scenario::Cold, "a start and a list of all keys together, none in the page cache"),
     step("pods-mix-rate", "request", Scenario::Pods, "five minutes of a Kubernetes mix with real objects, 64 clients"),
     step("pods-mix-worst", "request", Scenario::Pods, "its worst second"),
     step("pods-mix-p999", "", Scenario::Pods, "its p99.9"),

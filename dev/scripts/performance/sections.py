@@ -132,6 +132,7 @@ def aged(it):
         ("cold-start", "p50", f"without the page cache: a start with {n(150_000)} keys of 4 KiB"),
         ("cold-get", "rate", "without the page cache: reads"),
         ("cold-page", "rate", "without the page cache: listed keys"),
+        ("cold-list", "p50", "without the page cache: that start and a list of all keys together"),
         ("pods-mix-rate", "rate", f"requests in {60 * length(it, 'pods-mix'):g} s of a Kubernetes mix with real objects"),
         ("pods-mix-worst", "rate", "the worst second of that mix"),
         ("pods-mix-p999", "p50", "the p99.9 of that mix"),

@@ -1,7 +1,8 @@
 //! Data that is not in memory: one member starts and serves while its files are evicted from the page cache.
 //!
 //! The kernel does not evict pages that a process has mapped. etcd maps its database and reads all of it at the start, so it pays in
-//! `cold-start` and then serves from memory. This does not limit a member's memory, and a disk's own cache stays warm.
+//! `cold-start` and then serves from memory. Only `cold-list` begins with neither side's data in memory.
+//! This does not limit a member's memory, and a disk's own cache stays warm.
 
 use std::fs::{self, File};
 use std::io;
@@ -15,11 +16,11 @@ use tonic::Status;
 
 use super::aged::{LARGE, LARGE_KEYS, PAGE, create_large, large_key};
 use super::{Kv, Steps, client, expect_keys, time, whole};
-use crate::Error;
 use crate::closed_loop::{Client, Done, drive};
 use crate::connect::kvs;
 use crate::target::Running;
 use crate::values::Random;
+use crate::{Error, pages};
 
 const EVICT_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -27,10 +28,7 @@ pub(super) async fn run(running: &Running, steps: &mut Steps) -> Result<(), Erro
     let (keys, window) = (steps.scaled(LARGE_KEYS), steps.settings.window());
     create_large(&mut client(running).await?, keys).await?;
     let member = &running.cluster()?.members()[0];
-    member.kill().await?;
-    evict(member.data_dir().to_owned(), true).await?;
-    let begun = Instant::now();
-    member.start().await?;
+    let begun = restart(running).await?;
     let mut first = Reader { kv: client(running).await?, random: Random::new(0), keys, is_page: false };
     first.step().await.map_err(Error::request("read after a restart"))?;
     steps.record("cold-start", Ok(time(begun.elapsed())));
@@ -45,7 +43,24 @@ pub(super) async fn run(running: &Running, steps: &mut Steps) -> Result<(), Erro
         };
         steps.optional(name, Box::pin(step)).await;
     }
+    let start_and_list = async {
+        let begun = restart(running).await?;
+        let listed = pages::list(&mut client(running).await?, whole(LARGE), |_| {}).await?;
+        expect_keys(listed, keys).map_err(Error::request("list after a restart"))?;
+        Ok(time(begun.elapsed()))
+    };
+    steps.optional("cold-list", Box::pin(start_and_list)).await;
     Ok(())
+}
+
+/// Returns when the start began.
+async fn restart(running: &Running) -> Result<Instant, Error> {
+    let member = &running.cluster()?.members()[0];
+    member.kill().await?;
+    evict(member.data_dir().to_owned(), true).await?;
+    let begun = Instant::now();
+    member.start().await?;
+    Ok(begun)
 }
 
 async fn keep_evicting(directory: &Path) -> Error {

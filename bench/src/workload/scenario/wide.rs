@@ -15,7 +15,7 @@ use tonic::{Status, Streaming};
 use super::{Kv, Steps, bulk, client, expect_keys, leased_put, put, whole};
 use crate::Error;
 use crate::closed_loop::{Client, Done, ONE, drive};
-use crate::connect::channel;
+use crate::connect::burst_channel;
 use crate::target::Running;
 use crate::values::{Random, fresh_value};
 use crate::workload::fill::key;
@@ -31,7 +31,7 @@ const RESPONSE_WITHIN: Duration = Duration::from_secs(30);
 pub(super) async fn run(running: &Running, steps: &mut Steps) -> Result<(), Error> {
     let (mut kv, mut random, keys) = (client(running).await?, Random::new(1), steps.scaled(KEYS));
     let revisions = bulk(&mut kv, keys, &mut |at| put(key(SET, at), fresh_value(&mut random, VALUE_BYTES))).await?;
-    let channel = channel(&running.endpoints[0]).await?;
+    let channel = burst_channel(&running.endpoints[0]).await?;
 
     let counted = COUNTED_KEYS.min(keys);
     let count = |first: u64| pb::RangeRequest {
