@@ -8,6 +8,8 @@ use futures::future::{BoxFuture, maybe_done};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
+use super::rare::rare;
+
 pub(super) fn unreachable() -> io::Error {
     io::Error::new(io::ErrorKind::HostUnreachable, "the endpoint's node is unreachable")
 }
@@ -21,7 +23,7 @@ pub(super) struct Abortable {
 
 impl Abortable {
     pub(super) fn new(stream: TcpStream, aborted: impl Future<Output = ()> + Send + 'static) -> Abortable {
-        Abortable { stream, aborted: Box::pin(maybe_done(aborted)) }
+        Abortable { stream, aborted: Box::pin(maybe_done(rare(aborted))) }
     }
 
     fn or_abort<T>(&mut self, polled: Poll<io::Result<T>>, context: &mut Context<'_>) -> Poll<io::Result<T>> {

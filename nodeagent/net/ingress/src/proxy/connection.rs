@@ -16,6 +16,7 @@ use super::body::Activity;
 use super::headers::Peer;
 use super::pool::Pool;
 use super::ports::Port;
+use super::rare::rare;
 use super::share::Share;
 use super::{escape, forward, relay};
 
@@ -90,11 +91,17 @@ fn serve_http(stream: Stream, is_http2: bool, client: &Arc<Client>) -> Connectio
 
 async fn supervise(mut connection: Connection<'_>, client: &Client) {
     let shared = &client.port.shared;
+    let closing = async {
+        tokio::select! {
+            biased;
+            () = client.activity.stalled(shared.config.idle_timeout) => CLOSE_TIMEOUT,
+            () = shared.draining.cancelled() => Duration::MAX,
+        }
+    };
     let remaining = tokio::select! {
         biased;
         _ = &mut connection => return,
-        () = client.activity.stalled(shared.config.idle_timeout) => CLOSE_TIMEOUT,
-        () = shared.draining.cancelled() => Duration::MAX,
+        remaining = rare(closing) => remaining,
     };
     connection.graceful_shutdown();
     // A request that began just now still gets its response.

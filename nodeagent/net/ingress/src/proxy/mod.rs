@@ -14,6 +14,7 @@ mod identity;
 mod policy;
 mod pool;
 mod ports;
+mod rare;
 mod relay;
 mod share;
 
