@@ -107,6 +107,7 @@ def table():
         # Their guarantees have deadlines, or count elections.
         Row("sick-members", STORE_RUNS, scenarios(STORE_RUN, "sick-members", alone=True)),
         Row("kernel-faults", STORE_RUNS, scenarios(STORE_RUN, "kernel-faults", alone=True)),
+        Row("neighbours", STORE_RUNS, scenarios(STORE_RUN, "neighbours", alone=True)),
         Row("incidents", STORE_RUNS, scenarios(STORE_RUN, "incidents")),
         Row("chaos", STORE_RUNS, scenarios(STORE_RUN, "smoke", "pr", "operator", "rest")),
         Row("plane", PLANE_RUNS, scenarios(PLANE_RUN, "listwatch", "election", "plane", "containers")),
