@@ -60,7 +60,8 @@ async fn unary(gateway: &Gateway, method: &MethodDescriptor, head: Parts, reques
     let response = responses.next().await?.ok_or_else(|| Error::new(Code::INTERNAL, "the call had no response"))?;
     // Dropped before its status, the call would count as cancelled.
     responses.next().await?;
-    Ok(Reply::succeeded(json::print(method.output(), response).await?, None))
+    let json = json::print(method.output(), response).await?;
+    Ok(Reply::succeeded(responses.end_with(json), None))
 }
 
 async fn single_request(method: &MethodDescriptor, requests: Objects) -> Result<Body, Error> {

@@ -94,6 +94,24 @@ async fn a_request_body_that_stalls_is_given_up() {
 }
 
 #[tokio::test]
+async fn the_extensions_of_a_response_last_until_its_bytes_are_gone() {
+    let unsent = Arc::new(());
+    let services = echo().layer(axum::middleware::map_response({
+        let unsent = Arc::downgrade(&unsent);
+        move |mut response: Response| {
+            response.extensions_mut().insert(unsent.upgrade());
+            std::future::ready(response)
+        }
+    }));
+    let response = gateway(services).oneshot(post("/v3/kv/put", "{}")).await.unwrap();
+    assert_eq!(response.status(), StatusCode::OK);
+    let frame = response.into_body().frame().await;
+    assert_eq!(Arc::strong_count(&unsent), 2);
+    drop(frame);
+    assert_eq!(Arc::strong_count(&unsent), 1);
+}
+
+#[tokio::test]
 async fn metadata_and_extensions_are_passed_on_and_statuses_come_back() {
     let seen = Arc::new(Mutex::new(None));
     let record = Arc::clone(&seen);

@@ -4,7 +4,7 @@ use axum::Router;
 use axum::body::Body;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, header};
+use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, Request, header};
 use http_body_util::BodyExt as _;
 use prost_reflect::MethodDescriptor;
 use tower::ServiceExt as _;
@@ -32,7 +32,7 @@ pub(crate) async fn start(
     *request.extensions_mut() = head.extensions;
     let Ok(response) = services.clone().oneshot(request).await;
     let (head, body) = response.into_parts();
-    Ok(Responses { body, buffer: BytesMut::new(), status: status(&head.headers) })
+    Ok(Responses { body, buffer: BytesMut::new(), status: status(&head.headers), extensions: head.extensions })
 }
 
 fn metadata(headers: &HeaderMap) -> Result<HeaderMap, Error> {
@@ -77,9 +77,27 @@ pub(crate) struct Responses {
     body: Body,
     buffer: BytesMut,
     status: Option<Result<(), Error>>,
+    extensions: Extensions,
+}
+
+/// A response in JSON. The service counts it as unsent for as long as the extensions exist.
+struct Printed {
+    json: Bytes,
+    _extensions: Extensions,
+}
+
+impl AsRef<[u8]> for Printed {
+    fn as_ref(&self) -> &[u8] {
+        &self.json
+    }
 }
 
 impl Responses {
+    /// Ends the call, and keeps its response's extensions until `json` has been sent.
+    pub(crate) fn end_with(self, json: Bytes) -> Bytes {
+        Bytes::from_owner(Printed { json, _extensions: self.extensions })
+    }
+
     /// The next message; `None` once the call has succeeded. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         loop {

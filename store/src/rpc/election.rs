@@ -83,10 +83,12 @@ impl Election for ElectionService {
 
     async fn leader(&self, request: Request<epb::LeaderRequest>) -> Result<Response<epb::LeaderResponse>, Status> {
         let prefix = queue::prefix(&request.get_ref().name);
-        let (revision, leader) = queue::read(&self.ctx.for_caller(&request), queue::first(&prefix)).await?;
+        let ctx = self.ctx.for_caller(&request);
+        let (revision, leader) = queue::read(&ctx, queue::first(&prefix)).await?;
         let leader = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
         let kv = fairlead_proto::encoded::KeyValue(leader.encode_to_vec().into());
-        Ok(Response::new(epb::LeaderResponse { header: Some(self.ctx.header(revision)), kv: Some(kv) }))
+        let response = epb::LeaderResponse { header: Some(ctx.header(revision)), kv: Some(kv) };
+        Ok(ctx.until_sent(crate::base::flow::shared_prefix(&prefix), response.encoded_len(), Response::new(response)))
     }
 
     async fn observe(&self, request: Request<epb::LeaderRequest>) -> Result<Response<Self::ObserveStream>, Status> {

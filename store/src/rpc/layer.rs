@@ -206,8 +206,9 @@ impl CallLayer {
                     }
                 },
             };
-            let mut response = spliced::restore(answer?);
-            call.unsent = response.extensions_mut().remove();
+            let response = spliced::restore(answer?);
+            // The gateway keeps the extensions for as long as its own form of the response.
+            call.unsent = response.extensions().get().cloned();
             match code_in(response.headers()) {
                 Some(code) => {
                     call.end(code);

@@ -8,21 +8,22 @@ use fairlead_proto::served::etcdserverpb as pb;
 use pb::request_op::Request as Op;
 use tonic::{Response, Status};
 
-use super::HELD_BYTES_MIN;
 use super::gates::{Gates, Pass};
 use super::unsent::Reader;
 use crate::base::flow::{Client, Flow};
 use crate::rpc::Context;
-use crate::rpc::status::TOO_MANY_REQUESTS;
+use crate::rpc::status::{TIMEOUT, TOO_MANY_REQUESTS};
 
 /// So many values of the default's largest size come to about the limit on a client's unsent bytes.
 const PLACES_PER_FLOW: u32 = 160;
 /// Two busy flows leave room for a client's others.
 const PLACES_PER_CLIENT: u32 = 3 * PLACES_PER_FLOW;
 /// What a write takes that can return any number of values.
-const MANY: u32 = PLACES_PER_FLOW / 8;
-/// Of one client's requests that wait for a turn. They are not in the queue of writes yet, which has the same limit.
+const MANY: u32 = PLACES_PER_FLOW / 16;
+/// Of one connection's requests that wait for a turn. They are not in the queue of writes yet, which has the same limit.
 const WAITING_BYTES_MAX: u32 = 64 << 20;
+/// About what a call takes besides its request.
+const CALL_BYTES: usize = 8 << 10;
 
 /// A request that writes.
 pub(in crate::rpc) trait Returning: prost::Message {
@@ -63,7 +64,7 @@ impl Returning for pb::TxnRequest {
 pub(in crate::rpc) struct Places {
     flows: Gates<Flow>,
     clients: Gates<Client>,
-    waiting_bytes: Gates<Client>,
+    waiting_bytes: Gates<Option<u64>>,
 }
 
 impl Default for Places {
@@ -122,19 +123,22 @@ impl Context {
     async fn wait_for_turn(&self, reader: Reader, values: u32, request_bytes: usize) -> Result<Turn, Status> {
         let (sharing, flow) = (self.sharing(), &reader.flow);
         let Places { flows, clients, waiting_bytes } = &sharing.returning;
-        let bytes = if request_bytes < HELD_BYTES_MIN { 0 } else { request_bytes.min(WAITING_BYTES_MAX as usize) };
-        let Some(_waiting) = waiting_bytes.try_enter(flow.client.clone(), bytes as u32) else {
+        let bytes = (request_bytes + CALL_BYTES).min(WAITING_BYTES_MAX as usize);
+        let Some(_waiting) = waiting_bytes.try_enter(reader.connection, bytes as u32) else {
             let refused = Err(TOO_MANY_REQUESTS.into());
             self.count_write(flow.prefix.clone(), 0, &refused);
             return refused;
         };
-        loop {
-            sharing.unsent.room(&reader).await;
-            let of_flow = flows.enter_many(flow.clone(), values).await;
-            let of_client = clients.enter_many(flow.client.clone(), values).await;
-            if sharing.unsent.has_room(&reader) {
-                return Ok(Turn { prefix: flow.prefix.clone(), _client: of_client, _flow: of_flow });
+        let turn = async {
+            loop {
+                sharing.unsent.room(&reader).await;
+                let of_flow = flows.enter_many(flow.clone(), values).await;
+                let of_client = clients.enter_many(flow.client.clone(), values).await;
+                if sharing.unsent.has_room(&reader) {
+                    return Turn { prefix: flow.prefix.clone(), _client: of_client, _flow: of_flow };
+                }
             }
-        }
+        };
+        Ok(tokio::time::timeout(self.limits.request_timeout(), turn).await.map_err(|_| TIMEOUT)?)
     }
 }

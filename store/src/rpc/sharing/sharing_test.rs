@@ -189,7 +189,7 @@ async fn every_response_with_values_counts_until_it_is_sent() {
         };
         let unsent = call(1).await;
         let mut waiting = Box::pin(call(1));
-        assert!(tokio::time::timeout(Duration::from_secs(60), &mut waiting).await.is_err(), "{kind}");
+        assert!(tokio::time::timeout(Duration::from_secs(6), &mut waiting).await.is_err(), "{kind}");
         call(2).await;
         drop(unsent);
         waiting.await;
@@ -207,7 +207,7 @@ fn put_and_get(key: &str, value_bytes: usize, range_end: &'static str) -> pb::Tx
 #[tokio::test(start_paused = true)]
 async fn a_burst_of_writes_that_return_values_is_proposed_in_turns_and_the_clients_other_flows_go_on() {
     simulated::this_thread(1);
-    for (range_end, prefixes, in_flight) in [("", 1, 160), ("/a/b0", 1, 8), ("", 2, 320), ("", 900, 480)] {
+    for (range_end, prefixes, in_flight) in [("", 1, 160), ("/a/b0", 1, 16), ("", 2, 320), ("", 900, 480)] {
         let (ctx, single) = context_with(|_| {});
         let kv = KvService::new(ctx.clone());
         single.stalled.store(true, Ordering::SeqCst);
@@ -230,21 +230,32 @@ async fn a_burst_of_writes_that_return_values_is_proposed_in_turns_and_the_clien
 }
 
 #[tokio::test(start_paused = true)]
-async fn large_requests_that_wait_for_a_turn_are_refused_beyond_their_limit_and_small_ones_wait() {
+async fn writes_that_wait_for_a_turn_are_limited_in_bytes_for_each_connection_and_in_time() {
     simulated::this_thread(1);
     let (ctx, _) = context_with(|parts| parts.limits.unsent_bytes_max = 50_000);
     put(&ctx, 1, "/a/b/1", 100_000).await.unwrap();
     let kv = KvService::new(ctx.clone());
-    let call = |value_bytes| kv.txn(from(1, put_and_get("/a/b/w", value_bytes, "")));
-    let unsent = call(0).await.unwrap();
-    let mut waiting: Vec<_> = (0..67).map(|_| call(1_000_000)).chain([call(1_000)]).collect();
+    let call = |connection, value_bytes| {
+        let mut request = from(1, put_and_get("/a/b/w", value_bytes, ""));
+        request.extensions_mut().get_mut::<Connection>().unwrap().id = connection;
+        kv.txn(request)
+    };
+    let unsent = (call(1, 0).await.unwrap(), call(2, 0).await.unwrap());
+    let mut waiting: Vec<_> = (0..66).map(|_| call(1, 1_000_000)).chain((0..61).map(|_| call(1, 1_000))).collect();
+    waiting.push(call(2, 1_000_000));
     assert!(waiting.iter_mut().all(|txn| txn.now_or_never().is_none()));
-    assert_eq!(call(1_000_000).await.unwrap_err().message(), TOO_MANY_REQUESTS.text);
+    assert_eq!(call(1, 1_000).await.unwrap_err().message(), TOO_MANY_REQUESTS.text);
     assert_eq!(ctx.metrics.sharing.too_many_total.get(), 1);
-    drop(unsent);
+
+    let begun = tokio::time::Instant::now();
     for txn in waiting {
-        txn.await.unwrap();
+        assert_eq!(txn.await.unwrap_err().message(), crate::rpc::status::TIMEOUT.text);
     }
+    assert_eq!(begun.elapsed().as_secs(), ctx.limits.request_timeout().as_secs());
+    let mut later = call(1, 1_000_000);
+    assert!((&mut later).now_or_never().is_none());
+    drop(unsent);
+    later.await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

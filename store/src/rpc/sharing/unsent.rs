@@ -1,7 +1,8 @@
 //! The bytes of large responses that their clients have not taken yet.
 //!
 //! A client above the bound starts no further request that can return values. That spares each connection's prefixes with nothing unsent:
-//! programs may share a certificate or a proxy, and a frozen one must not stall the others.
+//! programs may share a certificate or a proxy, and a frozen one must not stall the others. A connection with very many prefixes
+//! unsent is not spared, or keys such as `/jobs/ID/state` would have no bound.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -11,6 +12,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::base::flow::{Client, Flow};
+
+const SPARED_PREFIXES_MAX: usize = 32;
 
 /// One flow on one connection.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -31,6 +34,8 @@ pub(in crate::rpc) struct Unsent {
 struct Sums {
     by_client: HashMap<Client, usize>,
     by_reader: HashMap<Reader, usize>,
+    /// How many entries of `by_reader` each connection has.
+    readers: HashMap<Option<u64>, usize>,
 }
 
 /// One response, until it is dropped.
@@ -49,6 +54,9 @@ impl Unsent {
         let mut sums = self.lock();
         self.total_bytes.fetch_add(bytes, Ordering::Relaxed);
         *sums.by_client.entry(reader.flow.client.clone()).or_default() += bytes;
+        if !sums.by_reader.contains_key(reader) {
+            *sums.readers.entry(reader.connection).or_default() += 1;
+        }
         *sums.by_reader.entry(reader.clone()).or_default() += bytes;
         Held { unsent: Arc::clone(self), reader: reader.clone(), bytes }
     }
@@ -64,7 +72,8 @@ impl Unsent {
         }
         let sums = self.lock();
         sums.by_client.get(&reader.flow.client).is_none_or(|bytes| *bytes < self.bytes_max)
-            || !sums.by_reader.contains_key(reader)
+            || (!sums.by_reader.contains_key(reader)
+                && sums.readers.get(&reader.connection).is_none_or(|readers| *readers < SPARED_PREFIXES_MAX))
     }
 
     /// Waits until [`Unsent::has_room`].
@@ -95,7 +104,9 @@ impl Drop for Held {
     fn drop(&mut self) {
         let mut sums = self.unsent.lock();
         self.unsent.total_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-        subtract(&mut sums.by_reader, &self.reader, self.bytes);
+        if subtract(&mut sums.by_reader, &self.reader, self.bytes) == self.bytes {
+            subtract(&mut sums.readers, &self.reader.connection, 1);
+        }
         if subtract(&mut sums.by_client, &self.reader.flow.client, self.bytes) >= self.unsent.bytes_max {
             self.unsent.sent.notify_waiters();
         }
@@ -132,5 +143,23 @@ mod tests {
         assert!(waiting.now_or_never().is_some());
         drop((second, third));
         assert!(unsent.lock().by_client.is_empty() && unsent.lock().by_reader.is_empty());
+    }
+
+    #[test]
+    fn a_connection_is_spared_for_only_so_many_prefixes() {
+        let unsent = Arc::new(Unsent::new(100));
+        let job = |number: usize, connection| {
+            let mut reader = reader("worker", connection);
+            reader.flow.prefix = format!("/jobs/{number}/").into();
+            reader
+        };
+        let frozen = (0..1_000).map(|number| job(number, 1)).filter(|it| unsent.has_room(it));
+        let mut held: Vec<_> = frozen.map(|it| unsent.hold(&it, 100)).collect();
+        assert_eq!(held.len(), SPARED_PREFIXES_MAX);
+        assert!(unsent.has_room(&job(0, 2)));
+        held.pop();
+        assert!(unsent.has_room(&job(1_000, 1)));
+        held.clear();
+        assert!(unsent.lock().readers.is_empty());
     }
 }

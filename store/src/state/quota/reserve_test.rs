@@ -143,6 +143,26 @@ fn a_lease_and_a_lock_outlast_every_runaway_through_compactions_and_restarts() {
     }
 }
 
+#[test]
+fn updates_that_a_delete_overtakes_do_not_use_up_the_reserve() {
+    for (key, _) in [RUNAWAYS[0], RUNAWAYS[4]] {
+        let (mut member, mut keys) = (Member::new(), 0);
+        member.put(LEASE, 300);
+        member.fill(&mut keys, key, 1_000);
+        for key in (1..keys).map(key) {
+            let put = pb::PutRequest { key: key.clone().into(), value: vec![0; 1_000].into(), ..Default::default() };
+            if member.decide("apiserver", vec![put.clone()], put_cost(&put)) != Verdict::Admit {
+                break;
+            }
+            member.delete(&key, "");
+            let mut group = member.writer.begin();
+            group.put(&put, &|_| true).unwrap().unwrap();
+            group.commit().unwrap();
+        }
+        assert_eq!([(); 5].map(|()| member.put(LEASE, 300)), [Verdict::Admit; 5], "{}", key(0));
+    }
+}
+
 /// Fills the store with small keys, deletes them all, and renews the Lease before any compaction.
 fn renewal_after_a_clean_up() -> Verdict {
     let mut member = Member::new();
