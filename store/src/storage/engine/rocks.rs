@@ -423,6 +423,27 @@ mod tests {
     }
 
     #[test]
+    fn a_flush_that_overlaps_an_automatic_one_makes_the_last_write_durable() {
+        let folder = tempfile::tempdir().unwrap();
+        let config = Config { memtable_bytes: 1 << 20, ..Config::default() };
+        let engine = RocksEngine::open(folder.path(), &config).unwrap();
+        let put = |family, key: u8, value_bytes| {
+            let mut batch = Batch::default();
+            batch.put(family, vec![key], vec![0; value_bytes]);
+            engine.write(batch).unwrap();
+        };
+        for key in 0..10 {
+            put(Family::History, key, 2 * config.memtable_bytes);
+            // This write starts the flush of the full memtable, and is not part of it.
+            put(Family::Meta, key, 1);
+            engine.flush().unwrap();
+            assert!(engine.get_durable(Family::Meta, &[key]).unwrap().is_some(), "key {key}");
+            put(Family::Meta, key, 2);
+            engine.flush().unwrap();
+        }
+    }
+
+    #[test]
     fn closing_flushes_unless_the_directory_is_gone() {
         let root = tempfile::tempdir().unwrap();
         let directory = root.path().join("state");

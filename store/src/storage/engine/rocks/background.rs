@@ -39,6 +39,10 @@ fn background_errors(db: &DB) -> u64 {
     db.property_int_value(properties::BACKGROUND_ERRORS).ok().flatten().unwrap_or(0)
 }
 
+fn count(db: &DB, family: Family, name: &properties::PropName) -> u64 {
+    db.property_int_value_cf(handle(db, family), name).ok().flatten().unwrap_or(0)
+}
+
 /// Fails with the background error that has stopped the database, if any.
 pub(super) fn check_running(db: &DB) -> Result<(), rocksdb::Error> {
     if background_errors(db) == 0 {
@@ -52,16 +56,28 @@ pub(super) fn check_running(db: &DB) -> Result<(), rocksdb::Error> {
 
 /// RocksDB stops writes at three full memtables, and slows them from 20 files in level 0 on.
 pub(super) fn is_backlogged(db: &DB, family: Family) -> bool {
-    let count = |name| db.property_int_value_cf(handle(db, family), name).ok().flatten().unwrap_or(0);
+    let count = |name| count(db, family, name);
     let level_0 = properties::num_files_at_level(0);
     (count(properties::NUM_IMMUTABLE_MEM_TABLE) >= 2 || count(&*level_0) >= 16) && check_running(db).is_ok()
 }
 
+/// Returns when all earlier writes are durable.
+///
+/// RocksDB 11's `AtomicFlushMemTables` waits for the families with each other's memtable numbers. So all that is certain is that the
+/// newest memtable of *some* family has been flushed. That is enough unless it belongs to an earlier flush, so the call is
+/// repeated while a family is part of such a flush and has nothing new.
 pub(super) fn flush(db: &DB, compression: &Compression) -> Result<(), rocksdb::Error> {
     let is_switch_due = compression.is_due();
     let mut waiting = FlushOptions::default();
     waiting.set_wait(true);
-    db.flush_cfs_opt(&Family::ALL.map(|family| handle(db, family)).each_ref(), &waiting)?;
+    let mut in_earlier_flush = Family::ALL.to_vec();
+    while !in_earlier_flush.is_empty() {
+        in_earlier_flush.retain(|family| {
+            count(db, *family, properties::NUM_ENTRIES_ACTIVE_MEM_TABLE) == 0
+                && count(db, *family, properties::NUM_IMMUTABLE_MEM_TABLE) > 0
+        });
+        db.flush_cfs_opt(&Family::ALL.map(|family| handle(db, family)).each_ref(), &waiting)?;
+    }
     if is_switch_due {
         compression.turn_on(db);
     }
