@@ -68,8 +68,7 @@ impl Shutdown {
             (name, _) = next(&mut signals) => tracing::warn!(signal = name, "second signal; exiting at once"),
             () = tokio::time::sleep(longest) => tracing::error!("graceful shutdown timed out; exiting"),
         }
-        crate::telemetry::flush();
-        std::process::exit(i32::from(self.finish()));
+        exit_now(self.finish());
     }
 
     /// Ends the process by the signal that has come, with [`Ending::Signal`]. Otherwise returns the status to exit with.
@@ -95,6 +94,16 @@ impl Shutdown {
     /// The status to exit with after an orderly end.
     pub fn exit_status(&self) -> u8 {
         self.status.load(Ordering::Relaxed)
+    }
+}
+
+/// Exits without running C++ destructors. They destroy locks that RocksDB's threads may still use, which aborts the process.
+pub(crate) fn exit_now(status: u8) -> ! {
+    crate::telemetry::flush();
+    // SAFETY: it runs no code of this process.
+    #[allow(unsafe_code, reason = "the standard library's exit runs the destructors")]
+    unsafe {
+        nix::libc::_exit(status.into())
     }
 }
 

@@ -24,7 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::process::{complain, describe, print, raise_open_files_limit, runtime};
 use crate::etcd_flags::{self, Discovery, Request, Serve};
-use crate::shutdown::{Ending, Shutdown};
+use crate::shutdown::{Ending, Shutdown, exit_now};
 use crate::{systemd, telemetry};
 
 /// gofail's variable with failpoints to arm at the start: `name=terms;name=terms`.
@@ -39,7 +39,7 @@ const SHUTDOWN_MAX: Duration = Duration::from_secs(5);
 
 /// Runs the role with the words that follow its name.
 pub fn run(args: Vec<OsString>) -> ExitCode {
-    with_settings(args, run_server)
+    with_settings(args, |serve| exit_now(run_server(serve).inspect_err(|error| complain(describe(error))).unwrap_or(1)))
 }
 
 /// Reads etcd's flags, variables and file, and runs `command` on them. It returns the exit status.
