@@ -344,17 +344,18 @@ pub(super) fn base_row(revision: Revision) -> Bytes {
     Bytes::copy_from_slice(&schema::revision(revision.main, revision.sub))
 }
 
-/// Drops History below the base revision.
+/// Drops History below the base revision that is durable. Files go at once, so a crash must not bring back one that needs them.
 pub(crate) fn remove(shared: &Shared, engine: &Arc<dyn Engine>) -> Result<(), Error> {
     let mut progress = Progress::load(|key| engine.get(Family::Meta, key))?;
-    let kept_from = progress.base.max(0) + i64::from(planted::is(Bug::CompactedTooFar));
+    let durable = Progress::load(|key| engine.get_durable(Family::Meta, key))?.base;
+    let kept_from = durable.max(0) + i64::from(planted::is(Bug::CompactedTooFar));
     let (from, to) = (schema::revision(0, 0), schema::revision(kept_from, 0));
     // The engine frees the disk when the open snapshots close. Closing the cached one first lets that happen at once; closing
     // it again below covers a read in between, whose snapshot would stay open for as long as the store is idle.
     shared.reads.invalidate();
     engine.drop_files(Family::History, &from, &to)?;
     let mut batch = Batch::default();
-    progress.removed = progress.base;
+    progress.removed = progress.removed.max(durable);
     progress.save(&mut batch);
     engine.write(batch)?;
     engine.compact_soon(Family::History, &from, &to);

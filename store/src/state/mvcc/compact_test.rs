@@ -102,6 +102,22 @@ fn a_compaction_cut_at_any_step_is_taken_up_and_changes_nothing_that_is_readable
 }
 
 #[test]
+fn history_is_not_dropped_before_the_compactions_progress_is_durable() {
+    let engine: Arc<dyn Engine> = Arc::new(MemEngine::new());
+    let (mvcc, mut writer) = Mvcc::open(engine.clone(), Config::default()).expect("opens");
+    fill(&mut writer, 30);
+    record(&mut writer, 25);
+    engine.flush().expect("flushed");
+    let before = rows(&*engine, Family::History);
+    assert!(matches!(compact::step(&mvcc.shared), Ok(Step::More(_))));
+    assert_eq!(mvcc.read(|view| view.base()).expect("read"), 25);
+    compact::remove(&mvcc.shared, &engine).expect("removed");
+    assert_eq!(rows(&*engine, Family::History), before);
+    compact::run_to_end(&mvcc.shared).expect("removed");
+    assert!(rows(&*engine, Family::History) < before);
+}
+
+#[test]
 fn removal_leaves_no_row_that_no_readable_revision_needs() {
     let engine = Arc::new(MemEngine::new());
     let (mvcc, mut writer) = Mvcc::open(engine.clone(), config()).expect("opens");

@@ -280,15 +280,16 @@ impl Charges {
         }
         for put in &claim.puts {
             let (bytes, replaced) = (length(&put.key) + length(&put.value), view.live_row_bytes(&put.key)?);
-            // An update becomes growth if a delete overtakes it. That shows as growth which is half-way from its share to the end.
-            let is_overdrawn = |(scope, share): (Scope<&[u8]>, i64)| {
-                rows.taken(Use::Growth, scope) > quota.reserve() - quota.reserve() / (2 * (share + 1))
-            };
-            if Use::Growth.shares(&put.key).into_iter().any(is_overdrawn) {
-                return Ok(Verdict::Refuse);
-            }
             // The put will be charged by the size of its row, which only apply knows. It must fit each account that it can go to.
             for used in [Use::of(bytes, replaced), Use::of(bytes + ROW_OVERHEAD_BYTES_MAX, replaced)] {
+                let added = if used == Use::Growth { claim.cost } else { 0 };
+                // An update becomes growth if a delete overtakes it. So updates end too, half-way from growth's share to the end.
+                let is_overdrawn = |(scope, share): (Scope<&[u8]>, i64)| {
+                    rows.taken(Use::Growth, scope) + added > quota.reserve() - quota.reserve() / (2 * (share + 1))
+                };
+                if Use::Growth.shares(&put.key).into_iter().any(is_overdrawn) {
+                    return Ok(Verdict::Refuse);
+                }
                 let (room, large_share) = match used {
                     Use::Growth => (left, None),
                     Use::Update if bytes <= replaced + STEADY_BYTES_MAX => (left, Some(LARGE_STEADY_SHARE)),

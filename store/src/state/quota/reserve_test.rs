@@ -163,6 +163,18 @@ fn updates_that_a_delete_overtakes_do_not_use_up_the_reserve() {
     }
 }
 
+#[test]
+fn one_large_put_cannot_end_the_updates_of_its_prefix() {
+    let (mut member, mut keys, (key, _)) = (Member::new(), 0, RUNAWAYS[0]);
+    while member.size() < QUOTA - 2_000 {
+        keys += 1;
+        assert_eq!(member.put(&key(keys), 1_000), Verdict::Admit);
+    }
+    assert_eq!(member.put(&key(0), RESERVE as usize * 85 / 100), Verdict::Refuse);
+    assert_eq!(member.put(&key(0), RESERVE as usize * 70 / 100), Verdict::Admit);
+    assert_eq!(member.put(&key(1), 1_000), Verdict::Admit);
+}
+
 /// Fills the store with small keys, deletes them all, and renews the Lease before any compaction.
 fn renewal_after_a_clean_up() -> Verdict {
     let mut member = Member::new();

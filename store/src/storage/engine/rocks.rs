@@ -444,6 +444,18 @@ mod tests {
     }
 
     #[test]
+    fn the_last_durable_write_is_that_of_the_last_flush() {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(folder.path(), &Config::default()).unwrap();
+        let (flushed, mut batch) = (engine.db.latest_sequence_number(), Batch::default());
+        batch.put(Family::Meta, "a .. 99]", "\n .. 99]");
+        engine.write(batch).unwrap();
+        assert_eq!(background::last_durable_write(&engine.db), Some(flushed));
+        engine.flush().unwrap();
+        assert_eq!(background::last_durable_write(&engine.db), Some(flushed + 1));
+    }
+
+    #[test]
     fn closing_flushes_unless_the_directory_is_gone() {
         let root = tempfile::tempdir().unwrap();
         let directory = root.path().join("state");

@@ -61,22 +61,33 @@ pub(super) fn is_backlogged(db: &DB, family: Family) -> bool {
     (count(properties::NUM_IMMUTABLE_MEM_TABLE) >= 2 || count(&*level_0) >= 16) && check_running(db).is_ok()
 }
 
+/// The highest sequence number in the tables of `meta`, which nearly every batch writes. RocksDB lists a table as
+/// `17:123[1 .. 124]`, followed by its keys.
+pub(super) fn last_durable_write(db: &DB) -> Option<u64> {
+    let tables = db.property_value_cf(handle(db, Family::Meta), properties::SSTABLES).ok()??;
+    tables.lines().filter_map(|table| table.split_once(" .. ")?.1.split_once(']')?.0.parse().ok()).max()
+}
+
 /// Returns when all earlier writes are durable.
 ///
 /// RocksDB 11's `AtomicFlushMemTables` waits for the families with each other's memtable numbers. So all that is certain is that the
 /// newest memtable of *some* family has been flushed. That is enough unless it belongs to an earlier flush, so the call is
-/// repeated while a family is part of such a flush and has nothing new.
+/// repeated while a family is part of such a flush and has nothing new. Under a write stall that stays so, and a table with a later
+/// write ends it.
 pub(super) fn flush(db: &DB, compression: &Compression) -> Result<(), rocksdb::Error> {
     let is_switch_due = compression.is_due();
     let mut waiting = FlushOptions::default();
     waiting.set_wait(true);
-    let mut in_earlier_flush = Family::ALL.to_vec();
-    while !in_earlier_flush.is_empty() {
+    let (mut in_earlier_flush, last_write) = (Family::ALL.to_vec(), db.latest_sequence_number());
+    loop {
         in_earlier_flush.retain(|family| {
             count(db, *family, properties::NUM_ENTRIES_ACTIVE_MEM_TABLE) == 0
                 && count(db, *family, properties::NUM_IMMUTABLE_MEM_TABLE) > 0
         });
         db.flush_cfs_opt(&Family::ALL.map(|family| handle(db, family)).each_ref(), &waiting)?;
+        if in_earlier_flush.is_empty() || last_durable_write(db) >= Some(last_write) {
+            break;
+        }
     }
     if is_switch_due {
         compression.turn_on(db);
