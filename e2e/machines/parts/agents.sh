@@ -90,7 +90,11 @@ step 'a Node that is created from a copy of the deleted one gets a new key too'
 cp -L n4$identity copy.pem
 named="kubectl get node new -o jsonpath='{.metadata.annotations.fairlead\.io/node-key}'"
 old=$(on 1 "$named")
+# A running agent could register again between the delete and the create.
+nodeagent=$(component 4 nodeagent)
+on 4 "kill -STOP $nodeagent"
 on 1 'kubectl get node new -o yaml | kubectl replace --force -f -' >/dev/null
+on 4 "kill -CONT $nodeagent"
 eventually on 1 "$named | grep -v $old"
 eventually on 4 'kubectl --kubeconfig /var/lib/fairlead/agent/pki/node.kubeconfig get pods'
 eventually prints 1 "$as_copy" 401
